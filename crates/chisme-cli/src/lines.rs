@@ -4,7 +4,7 @@
 //! tracing-appender 0.2 has such a queue, too. But if the queue is full when the process ends, it prints a message to stdout.
 //! An agent whose stdout nobody reads would wait there for ever.
 
-use std::io::{self, Write};
+use std::io::{self, BufWriter, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
@@ -15,6 +15,9 @@ use tokio::sync::mpsc::{Receiver, Sender, channel};
 
 /// The maximum number of queued lines. Further lines are dropped and counted.
 const MAX_WAITING_LINES: usize = 4096;
+
+/// The limit of bytes for which lines are joined. Linux does not mix so few with those of other writers of a pipe.
+const WRITTEN_AT_ONCE: usize = 4096;
 
 /// The stack size of the writer thread.
 const THREAD_STACK_BYTES: usize = 64 * 1024;
@@ -32,7 +35,7 @@ enum Message {
 }
 
 impl Lines {
-    /// Starts a thread that writes to `sink`, flushing after every line.
+    /// Starts a thread that writes to `sink`. It flushes whenever no further line waits.
     pub(crate) fn to(name: &str, sink: impl Write + Send + 'static) -> io::Result<Self> {
         // Unlike the one of the standard library, this channel takes memory only for what waits in it.
         let (queue, waiting) = channel(MAX_WAITING_LINES);
@@ -66,15 +69,22 @@ impl Lines {
 }
 
 /// Writes lines until the last sender is dropped. After an error, further lines are discarded.
-fn write_all(mut sink: impl Write, mut waiting: Receiver<Message>) {
+fn write_all(sink: impl Write, mut waiting: Receiver<Message>) {
+    let mut sink = BufWriter::with_capacity(WRITTEN_AT_ONCE, sink);
     let mut open = true;
     while let Some(message) = waiting.blocking_recv() {
         match message {
             Message::Line(line) if open => {
-                open = sink.write_all(&line).and_then(|()| sink.flush()).is_ok();
+                open = sink.write_all(&line).is_ok();
             }
             Message::Line(_) => {}
-            Message::Flush(done) => _ = done.try_send(()),
+            Message::Flush(done) => {
+                open = open && sink.flush().is_ok();
+                _ = done.try_send(());
+            }
+        }
+        if open && waiting.is_empty() {
+            open = sink.flush().is_ok();
         }
     }
 }
@@ -152,7 +162,8 @@ mod tests {
         let (_go, wait) = channel();
         let lines = Lines::to("test", Stuck(wait)).expect("started");
         for _ in 0..MAX_WAITING_LINES + 10 {
-            lines.send(b"line\n".to_vec());
+            // The writer thread would join shorter lines before it blocks.
+            lines.send(vec![b'\n'; WRITTEN_AT_ONCE]);
         }
         // The writer thread may already have taken one line.
         assert!((9..=10).contains(&lines.dropped()), "{}", lines.dropped());
