@@ -248,7 +248,7 @@ READ = {
     HELLO: lambda r: (r.take(2), r.number(64), r.address(), r.option(r.name), r.number(64)),
     # nonce, versions, address of the caller, challenge, newer session, port
     HELLO_ACK: lambda r: (r.number(64), r.take(2), r.address(), r.hash(), r.option(r.u64),
-                      r.option(lambda: r.number(16))),
+                      r.option(lambda: r.number(16)), r.option(r.address)),
     # nonce, challenge, versions, address dialled
     PROOF: lambda r: (r.number(64), r.hash(), r.take(2), r.address()),
     WELCOME: lambda r: r.number(64),
@@ -916,10 +916,10 @@ class Node:
         known = self.members.get(peer.name)
         over = known.session if known and not known.up and known.session > peer.session else None
         self.send(HELLO_ACK, varint(hello[1]) + VERSIONS + address_enum(source)
-                  + self.challenge(peer, source) + option(over and u64(over)) + option(None), peer.session, source)
+                  + self.challenge(peer, source) + option(over and u64(over)) + option(None) + option(None), peer.session, source)
 
     def on_hello_ack(self, peer, source, ack):
-        nonce, _, _, challenge, newer, _ = ack
+        nonce, _, _, challenge, newer, _, _ = ack
         address, started, _ = self.dials.pop(nonce)
         if newer and newer > self.me.session:
             self.start_session(newer)

@@ -3,10 +3,11 @@
 //! So all know within a few steps. Gossip to random members spreads the other updates, such as suspicions, and those that
 //! were lost. An idle node is not woken. This module says when, and to which members. foca chooses the updates: see `swim`.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::context::Context;
-use crate::members::{Id, StatusChange};
+use crate::context::{Audience, Context};
+use crate::members::{Entry, Id, StatusChange};
 use crate::timers::Timer;
 use crate::{Instant, MemberState};
 
@@ -27,24 +28,47 @@ const FIRST_GOSSIP: Duration = Duration::from_millis(100);
 /// How many random members hear of a change at the same time.
 const FANOUT: usize = 2;
 
+/// The fewest neighbours while churn is high. Four points of the ring still lead to each member: see `Members::neighbours`.
+const MIN_NEIGHBOURS_IN_CHURN: usize = 2;
+
+/// How long this node also forwards to a newcomer that it has let in, and the limit of such newcomers.
+const NEWCOMER_FOR: Duration = Duration::from_secs(4);
+const MAX_NEWCOMERS: usize = 16;
+
 pub(crate) struct Gossip {
     /// When updates were last forwarded.
     last: Instant,
     /// How long this node then waits before it forwards others.
     pause: Duration,
+    /// The last newcomers that this node has let in, each with that moment.
+    newcomers: VecDeque<(Id, Instant)>,
 }
 
 impl Gossip {
     pub(crate) const fn new(now: Instant) -> Self {
-        Self { last: now, pause: SHORTEST_PAUSE }
+        Self { last: now, pause: SHORTEST_PAUSE, newcomers: VecDeque::new() }
     }
 
-    /// Forwards that a member came up or went down. Gossip spreads other changes later.
+    /// This node has let a newcomer in. Others forward to it only when they have heard of it. Until then this
+    /// node does so. Otherwise the newcomer would miss leaves, and report these members as down.
+    pub(crate) fn welcomed(&mut self, newcomer: Id, now: Instant) {
+        if self.newcomers.len() == MAX_NEWCOMERS {
+            self.newcomers.pop_front();
+        }
+        self.newcomers.push_back((newcomer, now));
+    }
+
+    /// Forwards that a member came up or went down. Gossip spreads most other changes later. Of the moments that are
+    /// set here, the earliest counts.
     pub(crate) fn on_change(&self, change: &StatusChange, cx: &mut Context<'_>) {
         cx.timers.set_earlier(Timer::Gossip, cx.now + cx.config.detector.probe_period);
         if change.changes_who_is_up && !change.status.is_up() {
             let pause = self.pause.min(LONGEST_PAUSE_BEFORE_END);
             cx.timers.set_earlier(Timer::Forward, cx.now.max(self.last + pause));
+        }
+        if change.is_join_or_leave && cx.members.churn.slows_down(cx.now) {
+            // Many joins fill one datagram. A leave keeps the earlier moment from above.
+            return cx.timers.set_earlier(Timer::Forward, cx.now.max(self.last + LONGEST_PAUSE));
         }
         if change.changes_who_is_up {
             return self.forward_soon(cx);
@@ -64,12 +88,24 @@ impl Gossip {
         cx.timers.set_earlier(Timer::Gossip, cx.now + FIRST_GOSSIP.max(self.pause));
     }
 
-    /// Returns the neighbours of this node, to which updates are forwarded now. While more updates come, the pauses get longer.
+    /// Returns the members to which updates are forwarded now. While more updates come, the pauses get longer.
     pub(crate) fn start_forwarding(&mut self, cx: &Context<'_>) -> Vec<Id> {
         let is_busy = cx.now.saturating_since(self.last) < TOGETHER.max(self.pause * 2);
         self.pause = if is_busy { (self.pause * 3 / 2).min(LONGEST_PAUSE) } else { SHORTEST_PAUSE };
         self.last = cx.now;
-        cx.members.neighbours(cx.me.hash)
+        let mut receivers = if cx.has_high_churn() {
+            cx.members.neighbours_at_least(MIN_NEIGHBOURS_IN_CHURN, cx.me.hash)
+        } else {
+            cx.members.neighbours(cx.me.hash)
+        };
+        self.newcomers.retain(|(_, since)| cx.now.saturating_since(*since) < NEWCOMER_FOR);
+        for (newcomer, _) in &self.newcomers {
+            let is_up = cx.members.exactly(newcomer).is_some_and(Entry::is_up);
+            if is_up && !receivers.contains(newcomer) {
+                receivers.push(*newcomer);
+            }
+        }
+        receivers
     }
 
     /// Returns a few random members, and comes again after a probe period. Leaves out members without a path, because other
@@ -85,4 +121,20 @@ impl Gossip {
         }
         chosen
     }
+}
+
+/// Returns which members this node tells of a change.
+pub(crate) fn audience(change: &StatusChange, cx: &Context<'_>) -> Audience {
+    if !cx.has_high_churn() {
+        return Audience::Both;
+    }
+    if change.is_join_or_leave {
+        // A member that misses it finds it by its digest. Digests do not show suspicions, so foca's queue stays free for those.
+        return Audience::Neighbours;
+    }
+    if change.status.state == MemberState::Suspect {
+        // This node forwards all the time now. Otherwise each suspicion would reach all members before its refutation does.
+        return Audience::RandomMembers;
+    }
+    Audience::Both
 }

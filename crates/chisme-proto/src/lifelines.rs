@@ -17,6 +17,10 @@ const WATCHED: usize = 3;
 /// How long after a change of the members the lifelines move. Then the changes of a moment count together.
 const SETTLE: Duration = Duration::from_millis(50);
 
+/// The same while churn is high. A newcomer gets the member table in the order of name hashes. If it chose from the first pages,
+/// all newcomers would open lifelines to the same three members.
+const SETTLE_IN_CHURN: Duration = Duration::from_secs(2);
+
 /// The wait before this node opens a lifeline again. It doubles after each lifeline that was shorter than [`GOOD`].
 const RETRY: Duration = Duration::from_secs(1);
 const LONGEST_RETRY: Duration = Duration::from_secs(300);
@@ -30,6 +34,8 @@ const FIND_PATH: Duration = Duration::from_millis(200);
 pub(crate) struct Lifelines {
     watched: Vec<Watched>,
     last: u64,
+    /// Whether the timer waits for [`SETTLE_IN_CHURN`].
+    is_postponed: bool,
 }
 
 /// A member to which this node keeps a lifeline, or would like to.
@@ -50,14 +56,21 @@ impl Lifelines {
         Usage::new("lifelines", self.watched.len(), WATCHED)
     }
 
-    pub(crate) fn on_change(&self, change: &StatusChange, cx: &mut Context<'_>) {
-        if change.changes_who_is_up && cx.config.lifelines {
+    pub(crate) fn on_change(&mut self, change: &StatusChange, cx: &mut Context<'_>) {
+        if !change.changes_who_is_up || !cx.config.lifelines {
+            return;
+        }
+        if !cx.has_high_churn() {
             cx.timers.set_earlier(Timer::Lifelines, cx.now + SETTLE);
+        } else if !self.is_postponed {
+            self.is_postponed = true;
+            cx.timers.set(Timer::Lifelines, cx.now + SETTLE_IN_CHURN);
         }
     }
 
     /// Opens the lifelines that are missing.
     pub(crate) fn due(&mut self, cx: &mut Context<'_>) {
+        self.is_postponed = false;
         self.choose(cx);
         for one in &mut self.watched {
             if one.lifeline.is_some() {

@@ -37,7 +37,7 @@ pub(crate) fn on_change(change: &StatusChange, cx: &mut Context<'_>) {
 /// Dials a random member that is missing. The more nodes there are, the more rarely each of them does so.
 pub(crate) fn due(cx: &mut Context<'_>) {
     let now = cx.now;
-    if !cx.members.iter().any(|entry| is_missing(entry, now)) {
+    if !cx.members.gone().any(|entry| is_missing(entry, now)) {
         // The next member that is missing sets the timer to an earlier time.
         if cx.members.tombstones() > 0 {
             // Then it is time to forget those that have left.

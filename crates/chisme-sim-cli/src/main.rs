@@ -25,6 +25,10 @@ use clap::Parser;
 
 use crate::args::{Cli, Command};
 
+/// A large simulation mostly waits for memory. This allocator asks the kernel for huge pages, which shortens each wait.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() -> ExitCode {
     exit_code(run_command(Cli::parse().command))
 }

@@ -33,12 +33,12 @@ const MANY: usize = 40;
 /// Trace hashes of a release build. Only a change of the protocol or of a scenario's random choices may
 /// change them. In that case replace them with the hashes that the test prints.
 const HASHES: [(&str, u64, u64); 6] = [
-    ("auth-hostile", 1, 0xf033_c90e_3c65_ba05),
-    ("clock-step-back", 2, 0xa2b5_cb88_ce98_6985),
-    ("dns-faults", 1, 0x79c3_93ab_c54f_8366),
-    ("replay-after-restart", 1, 0xbf4a_29f3_d4d3_6d62),
-    ("split-half-heal", 2, 0xc752_f0ab_a4d0_3c69),
-    ("swizzle-clog", 1, 0xaa8f_084b_cb39_9683),
+    ("auth-hostile", 1, 0xe387_6582_66e1_7d5a),
+    ("clock-step-back", 2, 0x02d2_9e60_9889_540d),
+    ("dns-faults", 1, 0xf9cd_4bbc_25e7_5f58),
+    ("replay-after-restart", 1, 0xd999_f9d2_1275_f67a),
+    ("split-half-heal", 2, 0x4fc6_8ee4_2239_79a8),
+    ("swizzle-clog", 1, 0xd957_bf4a_677f_dfca),
 ];
 
 fn shipped(name: &str) -> Scenario {

@@ -4,6 +4,7 @@ mod accusers;
 mod baseline;
 mod bounds;
 mod chaos;
+mod churn;
 mod clock;
 mod conflict;
 mod connect;

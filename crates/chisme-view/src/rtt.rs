@@ -1,6 +1,6 @@
 //! The round-trip times that a driver measures and [`Member::rtt`](crate::Member::rtt) returns.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -22,9 +22,9 @@ impl RoundTrips {
         self.known().get(&member).copied()
     }
 
-    /// Removes the values of all members except these.
-    pub fn keep_only(&self, members: &BTreeSet<Session>) {
-        self.known().retain(|member, _| members.contains(member));
+    /// Removes the value of a member.
+    pub fn forget(&self, member: Session) {
+        self.known().remove(&member);
     }
 
     fn known(&self) -> MutexGuard<'_, BTreeMap<Session, Duration>> {
@@ -58,7 +58,7 @@ mod tests {
         let [a, b] = [1, 2].map(Session::from_u64);
         rtts.set(a, Duration::from_millis(3));
         rtts.set(b, Duration::from_millis(5));
-        rtts.keep_only(&BTreeSet::from([b]));
+        rtts.forget(a);
         assert_eq!((rtts.of(a), rtts.of(b)), (None, Some(Duration::from_millis(5))));
     }
 }

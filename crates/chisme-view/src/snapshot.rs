@@ -48,8 +48,15 @@ impl Snapshot {
             self.members[self.local] = Member { is_local: true, ..member };
             return;
         }
-        self.remove(&member.name);
         let member = Member { is_local: false, ..member };
+        if member.state.is_up()
+            && let Ok(place) = find(&self.members, &member.name)
+        {
+            // Removing and inserting it would move thousands of others twice.
+            self.members[place] = member;
+            return;
+        }
+        self.remove(&member.name);
         if !member.state.is_up() {
             let place = self.departed.partition_point(|other| other.name < member.name);
             self.departed.insert(place, member);

@@ -52,6 +52,14 @@ impl Invented {
         }
     }
 
+    /// Others have found a member down. That keeps a search going, but begins none: after each crash in a large cluster, all
+    /// members would begin one.
+    pub(super) fn found_down_by_others(&mut self, id: &Id, cx: &mut Context<'_>) {
+        if cx.now < self.until {
+            self.member_silent(id, cx);
+        }
+    }
+
     /// A member did not answer. If it never has, others may not exist either.
     pub(super) fn member_silent(&mut self, id: &Id, cx: &mut Context<'_>) {
         let are_many = cx.members.up() >= cx.members.answered() + SUSPICIOUS;

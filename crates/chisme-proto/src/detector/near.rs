@@ -20,6 +20,9 @@ const NEAR_IF_DOWN: usize = 32;
 /// How many of the others ask a suspect in each suspicion timeout, on average.
 const FAR: usize = 128;
 
+/// The same while churn is high. The suspect may be a seed that has hundreds of callers to answer.
+const FAR_IN_CHURN: usize = 16;
+
 /// Returns whether this node asks a suspect until it knows more.
 pub(super) fn is_near(member: &Id, cx: &Context<'_>) -> bool {
     is_among(NEAR, member, cx)
@@ -32,7 +35,8 @@ pub(super) fn is_near_if_down(member: &Id, cx: &Context<'_>) -> bool {
 
 /// Returns whether it is the turn of this node to ask a suspect that is not near.
 pub(super) fn has_turn(cx: &mut Context<'_>) -> bool {
-    cx.rng.random_range(0..=cx.members.up()) < FAR
+    let far = if cx.has_high_churn() { FAR_IN_CHURN } else { FAR };
+    cx.rng.random_range(0..=cx.members.up()) < far
 }
 
 /// Returns whether a member is among the next `near` ones after this node, by name hash. Suspects count, too: an overloaded host may

@@ -107,9 +107,9 @@ impl PerMember {
     }
 
     /// Takes the member that was measured since the last call.
-    pub(crate) fn take_last(&mut self) -> Option<(Session, Duration)> {
+    pub(crate) fn take_last(&mut self) -> Option<(Id, Duration)> {
         let member = self.last.take()?;
-        Some((member.session, self.of(&member)?))
+        Some((member, self.of(&member)?))
     }
 
     pub(crate) fn of(&self, member: &Id) -> Option<Duration> {

@@ -96,13 +96,12 @@ impl FailureDetector {
         let may_ask = self.has_room() && near::is_near_if_down(id, cx);
         if !suspicion.we_ask && !may_ask {
             if !suspicion.is_reported_down {
-                let wait = if is_announced {
-                    // The path may be unknown, so it may take two round trips.
-                    self.answer_time() * 2
-                } else {
-                    cx.config.detector.suspicion_timeout
-                };
+                let wait = cx.config.detector.suspicion_timeout;
                 self.ask_once(*id, incarnation, suspicion, wait, cx);
+            }
+            if is_announced {
+                // The path may be unknown, so an answer may take two round trips.
+                self.wake_by(id.index, cx.now + self.answer_time() * 2);
             }
             return;
         }
@@ -212,6 +211,7 @@ impl FailureDetector {
                 return true;
             }
             // It has not refuted that.
+            self.invented.found_down_by_others(&inquiry.id, cx);
             let down = Status::new(MemberState::Down, status.incarnation);
             cx.act(Action::Apply(inquiry.id, down));
             return false;

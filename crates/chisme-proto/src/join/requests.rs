@@ -82,7 +82,8 @@ impl Join {
         let Some(port) = ack.sibling_port else { return };
         let addr = SocketAddr::new(peer.from.ip(), port);
         let Why::Connect(id) = why else {
-            return self.dial_in_background(addr, Some(wanted_name.clone()), why, cx);
+            self.dial_in_background(addr, Some(wanted_name.clone()), why, cx);
+            return;
         };
         let Some(request) = self.requests.get(&id) else { return };
         if request.lines.len() >= MAX_CONTACTS {

@@ -3,7 +3,8 @@
 //! They are spread over 512 short lists by the first bits of their hashes, which are evenly distributed. So a new member
 //! moves a few others, and a search reads one list, also if there are thousands of members.
 
-use super::{Index, digests};
+use super::{BucketSet, Index, digests};
+use crate::identity::NameHash;
 
 /// The number of lists, and the bits of a hash that choose one.
 const LISTS: usize = 1 << LIST_BITS;
@@ -12,8 +13,13 @@ const LIST_BITS: u32 = 9;
 /// Each list lies within one bucket.
 const _: () = assert!(LISTS >= digests::MOST);
 
-/// The first half of a member's name hash, and its place in the member table. The whole hash would double the lists.
-pub(super) type Row = (u64, Index);
+/// A member in a list.
+#[derive(Clone, Copy, Debug)]
+struct Row {
+    /// The first 32 bits of its name hash. Two members may have the same: the member table has the whole hash.
+    prefix: u32,
+    index: Index,
+}
 
 #[derive(Debug)]
 pub(super) struct Order {
@@ -28,6 +34,24 @@ pub(super) struct Position {
     nth: usize,
 }
 
+/// A list, and the prefix that is searched in it.
+pub(super) struct List<'a> {
+    rows: &'a [Row],
+    prefix: u32,
+}
+
+impl List<'_> {
+    /// Returns the members with the prefix. There is seldom more than one.
+    pub(super) fn candidates(&self) -> impl Iterator<Item = Index> {
+        let first = self.rows.partition_point(|row| row.prefix < self.prefix);
+        self.rows[first..].iter().take_while(|row| row.prefix == self.prefix).map(|row| row.index)
+    }
+
+    pub(super) fn first_candidate(&self) -> Option<Index> {
+        self.candidates().next()
+    }
+}
+
 impl Default for Order {
     fn default() -> Self {
         Self { lists: vec![Vec::new(); LISTS], len: 0 }
@@ -39,30 +63,30 @@ impl Order {
         self.len
     }
 
-    /// Returns where the first half of a hash belongs. `is_before` says whether a member with the same half comes before it: an
-    /// attacker may have searched for two such names.
-    pub(super) fn position(&self, high: u64, is_before: impl Fn(Index) -> bool) -> Position {
-        let list = (high >> (64 - LIST_BITS)) as usize;
+    /// Returns the list in which to search a hash.
+    pub(super) fn list(&self, hash: NameHash) -> List<'_> {
+        List { rows: &self.lists[list_of(hash)], prefix: prefix_of(hash) }
+    }
+
+    /// Returns where a hash belongs. `is_before` says whether a member with the same prefix comes before it.
+    pub(super) fn position(&self, hash: NameHash, is_before: impl Fn(Index) -> bool) -> Position {
+        let prefix = prefix_of(hash);
+        let list = list_of(hash);
         let rows = &self.lists[list];
-        let mut nth = rows.partition_point(|&(known, _)| known < high);
-        while let Some(&(known, index)) = rows.get(nth)
-            && known == high
-            && is_before(index)
+        let mut nth = rows.partition_point(|row| row.prefix < prefix);
+        while let Some(row) = rows.get(nth)
+            && row.prefix == prefix
+            && is_before(row.index)
         {
             nth += 1;
         }
         Position { list, nth }
     }
 
-    /// Returns the row behind a position, if it is in the same list.
-    pub(super) fn at(&self, position: Position) -> Option<Row> {
-        self.lists[position.list].get(position.nth).copied()
-    }
-
-    pub(super) fn insert(&mut self, position: Position, row: Row) {
+    pub(super) fn insert(&mut self, position: Position, hash: NameHash, index: Index) {
         let rows = &mut self.lists[position.list];
         super::grow(rows);
-        rows.insert(position.nth, row);
+        rows.insert(position.nth, Row { prefix: prefix_of(hash), index });
         self.len += 1;
     }
 
@@ -71,32 +95,42 @@ impl Order {
         self.len -= 1;
     }
 
-    pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = Row> {
-        self.lists.iter().flatten().copied()
+    pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = Index> {
+        self.lists.iter().flatten().map(|row| row.index)
     }
 
-    /// Returns the rows from a position on, and then the others.
-    pub(super) fn from(&self, position: Position) -> impl DoubleEndedIterator<Item = Row> {
+    /// Returns the members from a position on, and then the others.
+    pub(super) fn from(&self, position: Position) -> impl DoubleEndedIterator<Item = Index> {
         let (before, from_list) = self.lists.split_at(position.list);
         let (rows_before, rows) = from_list[0].split_at(position.nth);
         let above = rows.iter().chain(from_list[1..].iter().flatten());
-        above.chain(before.iter().flatten()).chain(rows_before).copied()
+        let below = before.iter().flatten().chain(rows_before);
+        above.chain(below).map(|row| row.index)
     }
 
-    /// Returns the rows from a position to the end, without the lists that are not wanted. `is_wanted` gets the lowest hash
-    /// of a list.
-    pub(super) fn in_lists(
+    /// Returns the members of these buckets, from a position up to the prefix of `last`.
+    pub(super) fn in_buckets(
         &self,
-        position: Position,
-        is_wanted: impl Fn(u64) -> bool,
-    ) -> impl Iterator<Item = Row> {
-        let numbers = (position.list..LISTS).filter(move |list| {
+        buckets: BucketSet,
+        first: Position,
+        last: NameHash,
+    ) -> impl Iterator<Item = Index> {
+        let lists = (first.list..=list_of(last)).filter(move |list| {
             let lowest = (*list as u64) << (64 - LIST_BITS);
-            is_wanted(lowest)
+            buckets.contains(lowest)
         });
-        numbers.flat_map(move |list| {
-            let first = if list == position.list { position.nth } else { 0 };
-            self.lists[list][first..].iter().copied()
-        })
+        let rows = lists.flat_map(move |list| {
+            let nth = if list == first.list { first.nth } else { 0 };
+            &self.lists[list][nth..]
+        });
+        rows.take_while(move |row| row.prefix <= prefix_of(last)).map(|row| row.index)
     }
+}
+
+const fn prefix_of(hash: NameHash) -> u32 {
+    (hash.high() >> 32) as u32
+}
+
+const fn list_of(hash: NameHash) -> usize {
+    (hash.high() >> (64 - LIST_BITS)) as usize
 }

@@ -221,7 +221,7 @@ proptest! {
                     let version = members.at(index).map_or(0, Entry::version) + n;
                     let stamp = Stamp { session: id.session, version };
                     let (record, encoded) = (Record::nothing(), [].into());
-                    members.update_record(&id, Published { stamp, record, encoded });
+                    members.update_record(&id, Published { stamp, record, encoded }.into());
                 }
                 _ => members.remove(index),
             }

@@ -74,6 +74,13 @@ impl Whereabouts {
             Self::Other(all) => all.path,
         }
     }
+
+    pub(super) fn told_path(&self) -> Option<SocketAddr> {
+        match self {
+            Self::Simple { .. } => self.path(),
+            Self::Other(all) => all.told_path,
+        }
+    }
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use super::{Node, Phase};
 use crate::context::Spread;
 use crate::identity::NameHash;
+use crate::members::Churn;
 use crate::members::{Evidence, Status};
 use crate::timers::Timer;
 use crate::wire::Update;
@@ -90,6 +91,8 @@ impl Node {
                 self.set_path(id, path);
             }
         }
+        // These members have not joined just now.
+        self.members.churn = Churn::default();
         self.run(|components, cx| components.sync.compare_at_leisure(cx));
     }
 

@@ -41,7 +41,9 @@ impl Node {
         let welcome = Body::Welcome(Welcome { nonce: proof.nonce });
         self.send(peer.from, peer.session, &welcome, Carrier::Datagram);
         // The newcomer asks for what it lacks, and tells what this node lacks.
-        self.admit_proven(&peer);
+        if let Some(id) = self.admit_proven(&peer) {
+            self.components.gossip.welcomed(id, self.now);
+        }
     }
 
     pub(super) fn take_welcome(&mut self, peer: &Peer, welcome: &Welcome) {

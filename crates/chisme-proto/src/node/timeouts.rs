@@ -14,20 +14,24 @@ impl Node {
     pub(super) fn shift_if_frozen(&mut self) -> bool {
         let Some(late) = self.timers.shift_if_late(self.now) else { return false };
         self.counters.freezes += 1;
+        self.members.churn.timer_is_late(late, self.now);
         self.components.detector.shift(late);
         self.components.contacts.shift(late);
         self.components.messages.shift(late);
         if late >= LONG_STOP {
             // The others may have moved. After each short stop, a look-up would make an overloaded host slower.
             self.timers.set_earlier(Timer::Seeds, self.now);
+            // They may also have sent more messages than the socket holds.
+            self.timers.set_earlier(Timer::MessageNumbers, self.now);
         }
-        // The others may have sent messages meanwhile.
-        self.timers.set_earlier(Timer::MessageNumbers, self.now);
         tracing::warn!(late_ms = late.as_millis(), "the process was stopped; deadlines moved");
         true
     }
 
     pub(super) fn handle_timeouts(&mut self) {
+        if let Some(due) = self.timers.next() {
+            self.members.churn.timer_is_late(self.now - due, self.now);
+        }
         while let Some(timer) = self.timers.pop_due(self.now) {
             if self.phase == Phase::Leaving && timer == Timer::Detector {
                 // This node does not hear the answers of others any more.

@@ -10,7 +10,7 @@ use crate::members::{Entry, Evidence, Id};
 use crate::message::MessageBody;
 use crate::record::RecordBody;
 use crate::swim::Written;
-use crate::wire::{Body, Message, Packet, SyncBody, Update};
+use crate::wire::{Body, Message, Packet, SyncBody, SyncPage, Update};
 use crate::{MemberState, Rejection, filter};
 
 impl Node {
@@ -42,7 +42,7 @@ impl Node {
             let all = self.run(|_, cx| cx.restrict(update.endpoints));
             self.set_endpoints(&src, all);
         }
-        for update in &packet.updates {
+        for update in self.members.news_among(packet.updates.iter()) {
             self.hear_update(update, peer, Spread::Yes);
         }
         let message = packet.message;
@@ -88,7 +88,7 @@ impl Node {
         }
         let status = update.status();
         match self.members.find(update.hash()) {
-            // Most updates come several times.
+            // An earlier update of the same datagram may have precedence.
             Some(entry) if !entry.accepts(update.session, status) => return,
             Some(_) => {}
             // The members that remember an unknown member that is down would tell the others for ever.
@@ -143,9 +143,7 @@ impl Node {
         let mut has_changed = false;
         if let SyncBody::Page(page) = &body {
             let before = self.members.digests_of_others().all;
-            for row in &page.rows {
-                self.hear_row(&row.update, peer);
-            }
+            self.hear_page(page, peer);
             has_changed = before != self.members.digests_of_others().all;
             self.run(|components, cx| components.records.take_page(page, from, cx));
         }
@@ -153,18 +151,18 @@ impl Node {
         self.follow_longest();
     }
 
-    /// Applies an update of a page. It may be new to this node only, so few of them are spread.
-    fn hear_row(&mut self, update: &Update, by: &Peer) {
-        if update.hash() == self.me.hash {
-            return;
+    /// Applies the updates of a page. They may be new to this node only, so few of them are spread.
+    fn hear_page(&mut self, page: &SyncPage, by: &Peer) {
+        let mut news = self.members.news_among(page.rows.iter().map(|row| &row.update));
+        news.retain(|update| update.hash() != self.me.hash);
+        for update in &news {
+            let spread = match update.status().state {
+                // A neighbour that misses a leave would report the member as down.
+                MemberState::Left => Spread::Yes,
+                _ => self.components.sync.spread_of_row(page, news.len(), self.now),
+            };
+            self.hear_update(update, by, spread);
         }
-        if let Some(entry) = self.members.find(update.hash())
-            && !entry.accepts(update.session, update.status())
-        {
-            return;
-        }
-        let may_spread = self.components.sync.spread.allow(self.now);
-        self.hear_update(update, by, if may_spread { Spread::Yes } else { Spread::No });
     }
 
     pub(super) fn take_record(&mut self, peer: &Peer, body: &RecordBody) {

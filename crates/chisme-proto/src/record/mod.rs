@@ -2,6 +2,7 @@
 //! travel. `records` spreads it.
 
 mod content;
+mod shared;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -17,6 +18,7 @@ pub use content::{
     MAX_KEY_BYTES, MAX_RECORD_BYTES, MAX_SERVICE_NAME_BYTES, MAX_SERVICE_VERSION_BYTES,
     MAX_VALUE_BYTES, Record, RecordEdit, RecordError, Service, ServiceStatus,
 };
+pub use shared::SharedRecords;
 
 /// The longest record, or fragment of one, that travels in one piece: with it, the longest sender
 /// and the envelope fill a datagram.
@@ -39,6 +41,12 @@ pub(crate) struct Published {
 }
 
 impl Published {
+    /// Reads the bytes of a record, and checks its limits.
+    pub(crate) fn read(stamp: Stamp, bytes: Vec<u8>) -> Result<Arc<Self>, Malformed> {
+        let record = Arc::new(record_from_bytes(&bytes)?);
+        Ok(Arc::new(Self { stamp, record, encoded: bytes.into() }))
+    }
+
     /// Returns the length of the encoded record, in bytes.
     pub(crate) fn len(&self) -> u16 {
         u16::try_from(self.encoded.len()).expect("a record has at most 16 KiB")

@@ -11,7 +11,6 @@ use crate::identity::NameHash;
 use crate::members::Id;
 use crate::record::{
     Published, RecordBody, RecordKey, RecordPart, RecordQuestion, RecordRow, Stamp, fragments,
-    record_from_bytes,
 };
 use crate::timers::Timer;
 use crate::wire::{Body, SyncPage, encoded_len};
@@ -111,7 +110,7 @@ impl Records {
         &mut self,
         parts: &[RecordPart],
         cx: &mut Context<'_>,
-    ) -> Vec<(Id, Published)> {
+    ) -> Vec<(Id, Arc<Published>)> {
         let mut records = Vec::new();
         for part in parts {
             records.extend(self.take_part(part, cx));
@@ -152,7 +151,11 @@ impl Records {
     }
 
     /// Takes a record, or a fragment of one. Returns the record if it is whole now.
-    fn take_part(&mut self, part: &RecordPart, cx: &mut Context<'_>) -> Option<(Id, Published)> {
+    fn take_part(
+        &mut self,
+        part: &RecordPart,
+        cx: &mut Context<'_>,
+    ) -> Option<(Id, Arc<Published>)> {
         let RecordRow { key, len } = part.row;
         if !is_news(&key, cx) {
             return None;
@@ -179,17 +182,20 @@ impl Records {
         bytes: Vec<u8>,
         spread: bool,
         cx: &mut Context<'_>,
-    ) -> Option<(Id, Published)> {
+    ) -> Option<(Id, Arc<Published>)> {
         let owner = cx.members.find(key.hash)?.id();
-        let Ok(record) = record_from_bytes(&bytes) else {
+        let published = match &cx.config.shared_records {
+            Some(shared) => shared.read(key, bytes),
+            None => Published::read(key.stamp, bytes),
+        };
+        let Ok(published) = published else {
             cx.counters.records_refused += 1;
             return None;
         };
         if spread {
             self.spread(key.hash, cx);
         }
-        let record = Arc::new(record);
-        Some((owner, Published { stamp: key.stamp, record, encoded: bytes.into() }))
+        Some((owner, published))
     }
 
     /// A member has this record. If it is new, this node asks for it.

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use super::{Swim, TRANSMISSIONS, Written};
-use crate::context::Spread;
+use crate::context::Audience;
 use crate::me::Me;
 use crate::members::{Evidence, Id, Members, Status};
 use crate::wire::golden::{addr, check, hex, name};
@@ -33,7 +33,7 @@ fn answer(question: Message, members: &Members, about: &[Id]) -> Vec<u8> {
     let me = Me::new(identity, Instant::default());
     let mut swim = Swim::new(&Detector::default(), &me, [7; 32]);
     for id in about {
-        swim.apply(members.exactly(id).expect("a member"), Spread::Yes);
+        swim.apply(members.exactly(id).expect("a member"), Audience::Both);
     }
     let asker = members.exactly(&about[0]).expect("a member");
     let mut written = swim.receive(asker, question, &me, members);
@@ -113,7 +113,7 @@ fn gossip_ends_after_some_packets() {
         Identity { name: name("n1@host"), session: session(0), endpoints: Endpoints::default() };
     let me = Me::new(identity, Instant::default());
     let mut swim = Swim::new(&Detector::default(), &me, [7; 32]);
-    swim.apply(members.exactly(&n2).expect("a member"), Spread::Yes);
+    swim.apply(members.exactly(&n2).expect("a member"), Audience::Both);
     for _ in 0..TRANSMISSIONS {
         assert!(swim.has_news());
         assert_eq!(swim.next_updates(), [n2.index]);

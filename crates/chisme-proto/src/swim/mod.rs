@@ -1,6 +1,6 @@
 //! foca does SWIM. This module hands it what happens, and takes the packets that it writes. No other file uses foca.
 //!
-//! foca holds the state and the incarnation of up to 1,024 members that are up, and the incarnation of this node. It probes a member in
+//! foca holds the state and the incarnation of up to 256 members that are up, and the incarnation of this node. It probes a member in
 //! every second probe period, asks relays if that does not answer, and suspects it at last. It answers the questions of others, relays
 //! them, and refutes suspicions of this node. Updates wait in its queue, and travel with Pings, Acks and Gossip.
 //!
@@ -12,8 +12,8 @@
 mod codec;
 #[cfg(test)]
 mod golden;
+mod untold;
 
-use std::collections::BTreeSet;
 use std::num::{NonZeroU8, NonZeroUsize};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -22,7 +22,7 @@ use foca::{Header, Member, NoCustomBroadcast, Notification, State, TimerToken};
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
-use crate::context::{Context, FirstPing, Spread};
+use crate::context::{Audience, Context, FirstPing};
 use crate::identity::NameHash;
 use crate::me::Me;
 use crate::members::{Entry, Id, Incarnation, Index, Members};
@@ -30,17 +30,13 @@ use crate::timers::Timer;
 use crate::wire::{Body, Message, PacketWriter, PeerRef, ProbeNumber, Update, encoded_len};
 use crate::{Detector, Usage};
 use codec::{Codec, NextLen, carries_updates, read_packet, to_foca, write_header};
+use untold::Untold;
 
 /// How many packets carry an update, besides those to the neighbours.
 const TRANSMISSIONS: u8 = 8;
 
-/// If so many updates wait, those about newcomers go only to the neighbours, as when hundreds of nodes start within seconds.
-/// Members compare their digests, and find the newcomers of which they have not heard. Digests do not show suspicions, so gossip
-/// has to spread those, and what refutes them.
-const MANY_UPDATES: usize = 256;
-
 /// The limit of members that foca knows.
-const MOST_MEMBERS: usize = 1_024;
+const MOST_MEMBERS: usize = 256;
 
 /// The limit of packets that each neighbour gets at once. They have room for about 300 updates.
 const MOST_PACKETS: usize = 16;
@@ -104,8 +100,7 @@ pub(crate) struct Swim {
     asked_successor: bool,
     /// How many more packets tell what this node says of itself. foca has only the updates about others in its queue.
     own_news: u8,
-    /// The members with a change that the neighbours have not got yet.
-    untold: BTreeSet<Index>,
+    untold: Untold,
     /// Errors that foca has reported. Each is a defect.
     pub(crate) errors: u64,
     /// Whether the members may have changed since the last check.
@@ -142,7 +137,7 @@ impl Swim {
             probe: None,
             asked_successor: true,
             own_news: 0,
-            untold: BTreeSet::new(),
+            untold: Untold::default(),
             errors: 0,
             is_unchecked: false,
         };
@@ -159,7 +154,7 @@ impl Swim {
         swim.errors += self.errors;
         swim.halvings = self.halvings;
         for member in cx.members.iter().filter(|member| member.is_up()) {
-            swim.apply(member, Spread::No);
+            swim.apply(member, Audience::Nobody);
         }
         *self = swim;
         self.set_timer(cx);
@@ -176,15 +171,19 @@ impl Swim {
         }
     }
 
-    /// The member table has another status of a member. foca tells others of it, if that is wanted.
+    /// The member table has another status of a member. This node tells the audience.
     ///
     /// Rule 4: a higher incarnation overrides a Down. To foca a Down is final, so it does not keep members that are down.
-    pub(crate) fn apply(&mut self, member: &Entry, spread: Spread) {
-        let index = member.id().index;
-        let is_kept = member.is_up() && self.may_keep(member);
-        if spread == Spread::No && !self.may_keep(member) {
+    pub(crate) fn apply(&mut self, member: &Entry, audience: Audience) {
+        if matches!(audience, Audience::Neighbours | Audience::Both) {
+            self.untold.add(member);
+        }
+        let waits_in_queue = matches!(audience, Audience::RandomMembers | Audience::Both);
+        if !waits_in_queue && !self.may_keep(member) {
             return;
         }
+        let index = member.id().index;
+        let is_kept = member.is_up() && self.may_keep(member);
         // Before the update: foca ignores an Ack of a member that is down.
         if !is_kept {
             self.end_probe_of(index);
@@ -193,13 +192,9 @@ impl Swim {
         self.next_len.store(encoded_len(&member.update()), Ordering::Relaxed);
         let state = to_foca(member.state());
         let update = Member::new(index, member.status.incarnation, state);
-        let mut waits = false;
-        if spread == Spread::Yes {
-            self.untold.insert(index);
-            let is_newcomer = member.is_alive() && member.status.incarnation == 0;
-            waits = !is_newcomer || self.foca.updates_backlog() < MANY_UPDATES;
-        }
-        self.call(|foca, effects| foca.apply_many(std::iter::once(update), waits, effects));
+        self.call(|foca, effects| {
+            foca.apply_many(std::iter::once(update), waits_in_queue, effects)
+        });
         // Its update stays in the queue.
         if !is_kept {
             self.forget(index);
@@ -228,7 +223,7 @@ impl Swim {
 
     /// Returns whether foca knows this member while it is up. In a large cluster that is so if the last `halvings` bits of its
     /// name hash are those of this node. Fewer nodes probe each member then, but each probes fewer, so it is probed as often.
-    fn may_keep(&self, member: &Entry) -> bool {
+    pub(crate) fn may_keep(&self, member: &Entry) -> bool {
         let distance = member.hash().distance_from(self.own_hash);
         distance.trailing_zeros() >= self.halvings
     }
@@ -246,7 +241,7 @@ impl Swim {
         while self.halvings > 0 && self.foca.num_members() < MOST_MEMBERS / 4 {
             self.halvings -= 1;
             for member in members.iter().filter(|member| member.is_up()) {
-                self.apply(member, Spread::No);
+                self.apply(member, Audience::Nobody);
             }
         }
     }
@@ -463,21 +458,22 @@ impl Swim {
         }
     }
 
-    /// Sends each neighbour all that has changed since the last call.
+    /// Sends each neighbour what has changed since the last call, in up to [`MOST_PACKETS`]. Anti-entropy finds the rest.
     pub(crate) fn tell_neighbours(&mut self, neighbours: &[Id], cx: &mut Context<'_>) {
         if neighbours.is_empty() {
             return;
         }
-        let mut changed: Vec<Index> = std::mem::take(&mut self.untold).into_iter().collect();
+        let updates = self.untold.take(cx.members);
+        let mut rest = updates.as_slice();
         for _ in 0..MOST_PACKETS {
             let mut packet = PacketWriter::new(Message::Gossip, cx.me.room());
             self.add_own_news(&mut packet, cx.me);
-            let told = add_updates(&mut packet, &changed, cx.members);
+            let told = packet.add_all(rest);
             for to in neighbours {
                 cx.send_to(*to, Body::Swim(packet.bytes.clone().into()));
             }
-            changed.drain(..told);
-            if changed.is_empty() || told == 0 {
+            rest = &rest[told..];
+            if rest.is_empty() || told == 0 {
                 return;
             }
         }
@@ -511,7 +507,7 @@ impl Swim {
         if self.foca.updates_backlog() > 0 {
             self.restart(cx);
         } else {
-            self.untold.clear();
+            self.untold = Untold::default();
             self.excuse_probe();
         }
     }
@@ -576,16 +572,15 @@ impl foca::Runtime<Index> for &mut Effects {
     }
 }
 
-/// Adds the present status of these members, as far as there is room. Returns how many are done.
-fn add_updates(packet: &mut PacketWriter, about: &[Index], members: &Members) -> usize {
-    for (n, index) in about.iter().enumerate() {
+/// Adds the present status of these members, as far as there is room.
+fn add_updates(packet: &mut PacketWriter, about: &[Index], members: &Members) {
+    for index in about {
         // It may have been forgotten since.
         let Some(member) = members.at(*index) else { continue };
         if !packet.add(&member.update()) {
-            return n;
+            return;
         }
     }
-    about.len()
 }
 
 fn foca_config(detector: &Detector, room: usize) -> foca::Config {

@@ -10,13 +10,13 @@ use std::time::Duration;
 
 use rand::RngExt;
 
-use crate::context::{Context, Peer};
+use crate::context::{Context, Peer, Spread};
 use crate::envelope::MAX_DATAGRAM;
 use crate::identity::NameHash;
 use crate::limit::{Budget, Rate, TokenBucket};
 use crate::members::{Entry, Fineness, Id, Index, StatusChange};
 use crate::timers::Timer;
-use crate::wire::{Body, SyncBody};
+use crate::wire::{Body, SyncBody, SyncPage};
 use crate::{Instant, Usage};
 use pages::{MAX_POSTPONED, PageRequest, Postponed};
 
@@ -28,8 +28,12 @@ const LAST_ROUND: Duration = Duration::from_secs(30);
 /// way. Each comparison that finds nothing doubles this time.
 const SETTLED: Duration = Duration::from_secs(1);
 
-/// The wait while many members come and go. A change of the view cuts longer waits short.
+/// The wait after [`QUICK_ROUNDS`]. Unless churn slows this node down, a change of the view cuts longer waits short.
 const LONG_ROUND: Duration = Duration::from_secs(1);
+
+/// While churn slows this node down, the wait doubles, up to this time for each member. Many updates are on their way then, and each
+/// of them makes a bucket differ.
+const CHURN_ROUND_PER_MEMBER: Duration = Duration::from_millis(4);
 
 /// After this number of rounds in a row with a change, many members come or go, and gossip reports
 /// them. Then the node waits longer between two rounds.
@@ -46,6 +50,10 @@ const MAX_PAGE_SOURCES: usize = 1_024;
 /// Changes learnt from pages that are spread as updates. A few may be new to others. A whole table is new to
 /// this node only.
 const SPREAD: Rate = Rate { per_second: 16, burst: 16 };
+
+/// If a page has more changes than this within so small a part of all name hashes, this node is getting a large table.
+const FEW_CHANGES: usize = 16;
+const SMALL_PART: u128 = u128::MAX / 4;
 
 /// After so many missed pages in a row, the node wants shorter datagrams.
 const MANY_MISSED: u32 = 4;
@@ -75,7 +83,7 @@ pub(crate) struct Sync {
     /// Members that wait for further pages.
     postponed: BTreeMap<Index, Postponed>,
     /// Limits the changes of pages that are spread as updates.
-    pub(crate) spread: TokenBucket,
+    spread: TokenBucket,
     /// When this node asked for a page that has not come yet.
     page_expected_since: Option<Instant>,
     /// The sender of the last page, and the name hash up to which it went.
@@ -129,7 +137,8 @@ impl Sync {
     pub(crate) fn view_changed(&mut self, cx: &mut Context<'_>) {
         self.changed = true;
         self.note_change(cx.now);
-        if self.wait > LONG_ROUND || cx.members.up() == 1 {
+        let is_at_rest = self.wait > LONG_ROUND && !cx.members.churn.slows_down(cx.now);
+        if is_at_rest || cx.members.up() == 1 {
             self.wait = FIRST_ROUND;
             let wait = FIRST_ROUND * cx.rng.random_range(50..=250) / 100;
             cx.timers.set(Timer::Sync, cx.now + wait);
@@ -156,6 +165,9 @@ impl Sync {
         let differed = std::mem::take(&mut self.differed);
         self.changed_rounds = if changed { self.changed_rounds + 1 } else { 0 };
         self.wait = match self.changed_rounds {
+            _ if cx.members.churn.slows_down(cx.now) => {
+                (self.wait * 2).clamp(LONG_ROUND, longest_in_churn(cx))
+            }
             0 => (self.wait * 2).min(LAST_ROUND),
             1..=QUICK_ROUNDS => FIRST_ROUND,
             _ => LONG_ROUND,
@@ -223,6 +235,22 @@ impl Sync {
         }
     }
 
+    /// Decides whether this node spreads a change that it has learnt from a page with so many changes. If so, the change counts
+    /// towards [`SPREAD`].
+    pub(crate) fn spread_of_row(
+        &mut self,
+        page: &SyncPage,
+        changes: usize,
+        now: Instant,
+    ) -> Spread {
+        let part = page.up_to.distance_from(page.above.unwrap_or_default());
+        if page.complete && changes > FEW_CHANGES && part < SMALL_PART {
+            // This node does not know its real neighbours yet, and they know these members.
+            return Spread::No;
+        }
+        if self.spread.allow(now) { Spread::Yes } else { Spread::No }
+    }
+
     /// A member is up again that was down here. It may know others of which this node does not know.
     pub(crate) fn returned(&mut self, member: Id, cx: &mut Context<'_>) {
         if self.may_compare(cx) {
@@ -288,4 +316,10 @@ impl Sync {
             self.longest = MAX_DATAGRAM;
         }
     }
+}
+
+/// Returns the longest wait between two rounds while churn slows this node down.
+fn longest_in_churn(cx: &Context<'_>) -> Duration {
+    let members = u32::try_from(cx.members.up()).unwrap_or(u32::MAX);
+    (CHURN_ROUND_PER_MEMBER * members).clamp(LONG_ROUND, LAST_ROUND)
 }

@@ -60,6 +60,8 @@ pub(crate) struct HelloAck {
     pub(crate) known_session: Option<Session>,
     /// The port of the node that is looked for, if it lives on the same host.
     pub(crate) sibling_port: Option<u16>,
+    /// The address of a member that the caller should ask first, because the answerer has many callers.
+    pub(crate) referral: Option<SocketAddr>,
 }
 
 /// "Here is your challenge; let me in."
@@ -328,6 +330,15 @@ impl PacketWriter {
         let mut bytes = Vec::with_capacity(48);
         encode(&message, &mut bytes);
         Self { message_len: bytes.len(), bytes, room, count: 0 }
+    }
+
+    /// Adds updates until one does not fit. Returns how many it has added.
+    pub(crate) fn add_all(&mut self, updates: &[Update]) -> usize {
+        let mut added = 0;
+        while added < updates.len() && self.add(&updates[added]) {
+            added += 1;
+        }
+        added
     }
 
     /// Adds an update. Returns false if there is no room for it.

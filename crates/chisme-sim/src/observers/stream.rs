@@ -99,11 +99,11 @@ fn compare(view: &View, snapshot: &[MemberView]) -> Result<(), String> {
     if snapshot.windows(2).any(|pair| pair[0].name == pair[1].name) {
         return Err("the snapshot has a name twice".to_owned());
     }
-    let mut held = BTreeSet::new();
+    let mut held = Vec::new();
     for member in snapshot {
         if member.state.is_up() {
             compare_one(view, &member.name, Some(member))?;
-            held.insert(&member.name);
+            held.push(&member.name);
         }
     }
     if held.len() == view.up() {

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use chisme_proto::{
     ClusterName, Config, Cookie, Endpoints, Identity, Instant, KeyRing, LifelineId, Node, NodeName,
-    Session, StretchedCookie,
+    Session, SharedRecords, StretchedCookie,
 };
 
 use rand::RngExt;
@@ -89,7 +89,9 @@ const COOKIE: &str = "c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0c0
 
 /// Returns the settings that machines have by default.
 pub(super) fn default_config() -> Config {
-    Config::new(keys(COOKIE, "default"))
+    let mut config = Config::new(keys(COOKIE, "default"));
+    config.shared_records = Some(SharedRecords::default());
+    config
 }
 
 /// Returns the keys of the nodes that have this cookie and this cluster name, for a [`Setup`].

@@ -10,6 +10,9 @@ use chisme_proto::{Event, MemberState, MemberView, NameHash, NodeName, Session};
 
 use super::hash::FastMap;
 
+/// By how many members a view grows.
+const GROWTH: usize = 512;
+
 /// The state of a member, and the session of its process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SeenMember {
@@ -136,6 +139,8 @@ impl View {
         let process = registry.process(hash, session);
         drop(registry);
         if self.members.len() <= name {
+            // Doubling would waste hundreds of megabytes in a large simulation.
+            self.members.reserve_exact((name + 1).next_multiple_of(GROWTH) - self.members.len());
             self.members.resize(name + 1, None);
         }
         let old = self.members[name].replace(Seen::new(process, state));

@@ -287,7 +287,7 @@ impl Driver {
                     self.lifelines.open(lifeline, self.sockets.source_for(to), to, bytes);
                 }
                 Output::CloseLifeline(lifeline) => self.lifelines.close(lifeline),
-                Output::Event(event) => self.state.events.push(event),
+                Output::Event(event) => self.keep_event(event),
                 Output::ResolveSeeds => self.state.lookup_wanted = true,
                 Output::Answered { addr, is_own: true } => self.seeds.set_own(addr),
                 Output::Answered { addr, is_own: false } => {

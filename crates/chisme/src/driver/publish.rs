@@ -23,6 +23,14 @@ pub(crate) struct Publisher {
 }
 
 impl Driver {
+    /// Keeps an event of the node until the next [`publish`](Self::publish).
+    pub(super) fn keep_event(&mut self, event: NodeEvent) {
+        if let NodeEvent::Down(member) | NodeEvent::Left(member) = &event {
+            self.clock.rtts.forget(member.session);
+        }
+        self.state.events.push(event);
+    }
+
     /// Publishes the events that have come since the last time, and one snapshot with all of them. A snapshot costs more the
     /// more members there are. So a node that has much to read publishes less often, and does not fall behind.
     pub(super) fn publish(&mut self) {
@@ -38,11 +46,6 @@ impl Driver {
                 published.version = self.state.version;
                 published.update(&self.node, &self.clock, &events);
             });
-        }
-        if events.iter().any(is_end) {
-            let snapshot = self.snapshot();
-            let up = snapshot.members().iter().map(|member| member.session).collect();
-            self.clock.rtts.keep_only(&up);
         }
         for event in events {
             if let Some(event) = self.clock.event(event) {
@@ -81,11 +84,6 @@ impl Driver {
         let counters = &self.node.status().counters;
         crate::metrics::report(&self.state.metrics, &snapshot, health, counters, seeds);
     }
-}
-
-/// Returns whether a member is gone.
-const fn is_end(event: &NodeEvent) -> bool {
-    matches!(event, NodeEvent::Down(_) | NodeEvent::Left(_))
 }
 
 /// Returns whether an event changes what [`Published`] holds.

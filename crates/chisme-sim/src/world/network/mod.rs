@@ -17,6 +17,7 @@ use chisme_proto::Instant;
 use crate::conditions::{Burst, Latency, Link, QUEUE_BYTES, Setting, Tcp};
 use crate::{micros, millis};
 
+use super::FastMap;
 use draw::{Draw, Stream};
 pub(crate) use nodes::NodeSet;
 use rule::Rule;
@@ -70,8 +71,8 @@ pub struct Network {
     segments: u32,
     rules: Vec<Rule>,
     last_rule: u32,
-    /// The number of datagrams, by sender and receiver. [`NOBODY`] comes first.
-    sent: Vec<Vec<u32>>,
+    /// The number of datagrams, by sender and receiver. The sender [`NOBODY`] comes first.
+    sent: Vec<FastMap<u32, u32>>,
     /// The state of the links with loss bursts.
     bursts: BTreeMap<(RuleId, usize, usize), BurstState>,
     /// For links with limited bandwidth: when the queue will be empty.
@@ -357,12 +358,10 @@ impl Network {
         let to = u32::try_from(to).expect("machines are numbered from zero");
         // `NOBODY` is the highest number, and gets the first place.
         let row = from.wrapping_add(1) as usize;
-        let column = to.wrapping_add(1) as usize;
-        self.sent.resize(self.sent.len().max(row + 1), Vec::new());
-        let counts = &mut self.sent[row];
-        counts.resize(counts.len().max(column + 1), 0);
-        counts[column] = counts[column].wrapping_add(1);
-        Draw::of(self.seed, from, to, counts[column])
+        self.sent.resize_with(self.sent.len().max(row + 1), FastMap::default);
+        let count = self.sent[row].entry(to).or_default();
+        *count = count.wrapping_add(1);
+        Draw::of(self.seed, from, to, *count)
     }
 }
 

@@ -1,0 +1,74 @@
+//! Notices high churn: hundreds of members join or leave, as when a large cluster starts or restarts.
+//! A newcomer to a large cluster sees the same while it gets the member table.
+//!
+//! Each change then has to cost less. PROTOCOL.md says under "High churn" what the components do differently.
+
+use std::time::Duration;
+
+use crate::Instant;
+use crate::limit::{Rate, TokenBucket};
+
+/// Churn is high if there are more joins and leaves than this.
+const USUAL: Rate = Rate { per_second: 1, burst: 128 };
+
+/// In a smaller cluster, changes cost so little that churn is never high.
+const FEWEST_MEMBERS: usize = 64;
+
+/// How long it then counts as high. That is longer than the longest pause of forwarding.
+const LASTS: Duration = Duration::from_secs(3);
+
+/// How long high churn may last before this node slows down. Hundreds of nodes that start together know each other sooner.
+const SHORT: Duration = Duration::from_secs(5);
+
+/// If a timer fires so late, the host is overloaded.
+const LATE: Duration = Duration::from_millis(50);
+
+#[derive(Debug)]
+pub(crate) struct Churn {
+    usual: TokenBucket,
+    high_since: Instant,
+    high_until: Instant,
+    overloaded_until: Instant,
+}
+
+impl Default for Churn {
+    fn default() -> Self {
+        let start = Instant::default();
+        Self {
+            usual: TokenBucket::new(USUAL, start),
+            high_since: start,
+            high_until: start,
+            overloaded_until: start,
+        }
+    }
+}
+
+impl Churn {
+    /// Counts that this node has learnt of a join or a leave.
+    pub(super) fn count(&mut self, members_up: usize, now: Instant) {
+        if self.usual.allow(now) || members_up < FEWEST_MEMBERS {
+            return;
+        }
+        if !self.is_high(now) {
+            self.high_since = now;
+        }
+        self.high_until = now + LASTS;
+    }
+
+    /// Notes by how much a timer is late.
+    pub(crate) fn timer_is_late(&mut self, by: Duration, now: Instant) {
+        if by >= LATE {
+            self.overloaded_until = now + SHORT;
+        }
+    }
+
+    /// Returns whether this node forwards joins and compares digests less often: high churn lasts, or overloads the host.
+    pub(crate) fn slows_down(&self, now: Instant) -> bool {
+        let has_lasted = now - self.high_since >= SHORT;
+        self.is_high(now) && (has_lasted || now < self.overloaded_until)
+    }
+
+    pub(crate) fn is_high(&self, now: Instant) -> bool {
+        now < self.high_until
+    }
+}

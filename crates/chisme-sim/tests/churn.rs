@@ -1,0 +1,136 @@
+//! Hundreds of nodes start or restart within seconds.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use chisme_proto::{Event, Instant, Record, Refusal};
+use chisme_sim::{Cluster, millis, secs, seeds};
+
+fn labels(numbers: Range<usize>) -> Vec<String> {
+    numbers.map(|n| format!("n{n}")).collect()
+}
+
+/// Starts 100 nodes a second.
+fn start(cluster: &mut Cluster, labels: &[String]) {
+    for label in labels {
+        cluster.start(label);
+        cluster.run_for(millis(10));
+    }
+}
+
+/// Restarts 16 nodes a second. Each is away for 60 ms.
+fn restart(cluster: &mut Cluster, labels: &[String]) {
+    for label in labels {
+        cluster.leave(label);
+        cluster.run_for(millis(60));
+        if cluster.is_running(label) {
+            // It still waits for acknowledgements.
+            cluster.crash(label);
+        }
+        cluster.start(label);
+    }
+}
+
+fn bytes_sent(cluster: &Cluster, labels: &[String]) -> u64 {
+    labels.iter().map(|label| cluster.counters(label).bytes_sent).sum()
+}
+
+#[test]
+fn busy_seed_leaves_newcomers_to_others() {
+    for seed in seeds(1) {
+        let mut cluster = Cluster::new(seed);
+        start(&mut cluster, &labels(0..250));
+        cluster.expect_complete_within(secs(10));
+        // A table for each newcomer would be 1,000 pages.
+        let pages = cluster.counters("n0").sync_pages_sent;
+        assert!(pages < 400, "{pages}");
+        assert_eq!(cluster.count_kind("down", Instant::default()), 0);
+    }
+}
+
+#[test]
+fn unreachable_referral_falls_back_to_seed() {
+    for seed in seeds(2) {
+        let mut cluster = Cluster::new(seed);
+        let members = labels(0..80);
+        start(&mut cluster, &members);
+        let others: Vec<&str> = members[1..].iter().map(String::as_str).collect();
+        cluster.start("late");
+        cluster.partition_oneway(&["late"], &others);
+        cluster.run_for(secs(1));
+        assert!(cluster.up_view("late").is_empty(), "it tries the referral first");
+        cluster.run_for(millis(3_500));
+        assert!(cluster.up_view("late").contains("n0"));
+    }
+}
+
+#[test]
+fn simultaneous_start_keeps_member_limit() {
+    for seed in seeds(1) {
+        let mut cluster = Cluster::new(seed);
+        let all = labels(0..130);
+        for label in &all {
+            cluster.setup(label).config.max_members = 99;
+            cluster.start(label);
+        }
+        cluster.run_for(secs(20));
+        let members = cluster.up_view("n0");
+        assert_eq!(members.len(), 99);
+        assert!(reports_full(&cluster, "n0"));
+        for label in &all[1..] {
+            if members.contains(label) {
+                assert_eq!(cluster.up_view(label).len(), 99, "{label}");
+            } else {
+                assert!(reports_full(&cluster, label), "{label}");
+                assert!(cluster.up_view(label).is_empty(), "{label}");
+            }
+        }
+        assert_eq!(cluster.count_kind("suspect", Instant::default()), 0);
+    }
+}
+
+fn reports_full(cluster: &Cluster, label: &str) -> bool {
+    let mut events = cluster.events_of(label).iter();
+    events.any(|(_, event)| matches!(event, Event::Refused { reason: Refusal::Full { .. }, .. }))
+}
+
+#[test]
+fn quick_restarts_are_cheap_and_never_down() {
+    for seed in seeds(1) {
+        let mut cluster = Cluster::builder().nodes(300).seed(seed).acquainted();
+        let observers = labels(200..300);
+        restart(&mut cluster, &labels(1..100));
+        let before = bytes_sent(&cluster, &observers);
+        restart(&mut cluster, &labels(100..200));
+        let for_each_restart = (bytes_sent(&cluster, &observers) - before) / 100 / 100;
+        cluster.expect_complete_within(secs(10));
+        assert_eq!(cluster.count_kind("down", Instant::default()), 0);
+        assert!(for_each_restart < 700, "{for_each_restart} bytes");
+    }
+}
+
+#[test]
+fn crashed_host_is_found_during_restarts() {
+    for seed in seeds(1) {
+        let mut cluster = Cluster::builder().nodes(300).seed(seed).acquainted();
+        restart(&mut cluster, &labels(1..80));
+        cluster.isolate("n299");
+        // That takes ten seconds.
+        restart(&mut cluster, &labels(80..246));
+        for observer in labels(246..299) {
+            assert!(!cluster.up_view(&observer).contains("n299"), "{observer}");
+        }
+    }
+}
+
+#[test]
+fn simulated_nodes_store_each_record_once() {
+    let mut cluster = Cluster::new(1);
+    let tags = [("zone".to_owned(), "a".to_owned())];
+    cluster.setup("n0").config.record = Record::default().with_tags(tags.into());
+    start(&mut cluster, &labels(0..3));
+    cluster.run_for(secs(3));
+    let record = cluster.known_of("n1", "n0");
+    assert_eq!(record.tags["zone"], "a");
+    assert!(Arc::ptr_eq(&record, &cluster.known_of("n2", "n0")));
+}
