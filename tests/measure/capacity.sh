@@ -1,20 +1,20 @@
 #!/usr/bin/env bash
 # Prints the capacity guide of the agent as Markdown: clusters of 3 to 10,000 members in the simulator, and a real
-# agent among them. capacity.sh [MEMBERS...] >crates/chisme-cli/CAPACITY.md; 40 minutes and 12 GB, or 20 minutes without 10000. Needs root,
-# unshare, ip, nft and python3. KEEP=FOLDER: keeps the results of the simulator there, and does not repeat them the next time.
+# agent among them. capacity.sh [MEMBERS...] >crates/chisme-cli/CAPACITY.md; 2.5 hours and 13 GB, or 5 minutes without 10000. Needs root,
+# unshare, ip, nft, GNU time and python3. KEEP=FOLDER: keeps the results of the simulator there, and does not repeat them the next time.
 . "$(dirname "$0")/lib.sh"
 simulator
 cd "$here"
 keep=${KEEP:-$work}
 mkdir -p "$keep"
-if [ $# -gt 0 ]; then sizes=("$@"); else sizes=(3 32 128 512 2000 10000); fi
+if [ $# -gt 0 ]; then sizes=("$@"); else sizes=(3 32 128 512 10000); fi
 
-# result NAME ARGUMENT...: the file with the result of a run of the simulator.
+# result NAME ARGUMENT...: the file with the result of a run of the simulator. Its seconds and kilobytes are beside it.
 result() {
     local file=$keep/$1.json
     shift
     if [ ! -s "$file" ]; then
-        "$CHISME_SIM" run "$@" --json >"$file.new" 2>/dev/null
+        command time -o "${file%.json}.cost" -f '%e %M' "$CHISME_SIM" run "$@" --json >"$file.new" 2>/dev/null
         mv "$file.new" "$file"
     fi
     echo "$file"
@@ -38,27 +38,23 @@ END
 }
 # changes NODES: how soon a crashed process and a changed tag are known, and how the members start, and restart.
 changes() {
-    local known
-    local -a others=()
+    local known start restart
     known=$(result "known-$1" known-to-all --seeds 1 --set "nodes.count=$1")
-    # With 10,000, each of these two takes more than half an hour.
-    if [ "$1" -le 2000 ]; then
-        others+=("$(result "start-$1" bootstrap --set 'grid={}' --set "nodes.count=$1" --set 'nodes.spread="60s"' \
-            --set 'nodes.formed_within="60s"')")
-        # All restart within ten minutes.
-        others+=("$(result "restart-$1" rolling-restart --seeds 1 --set "nodes.count=$1" --set 'nodes.seeds="first(2)"' \
-            --set nodes.acquainted=true --set 'quiet="0s"' --set "fault.0.rolling_restart.every=\"$((600000 / $1))ms\"" \
-            --set 'expect={ false_downs = 0 }')")
-    fi
-    python3 - "$known" "${others[@]}" <<'END'
+    start=$(result "start-$1" bootstrap --set 'grid={}' --set "nodes.count=$1" --set 'nodes.spread="60s"' \
+        --set 'nodes.formed_within="60s"')
+    # All restart within ten minutes.
+    restart=$(result "restart-$1" rolling-restart --seeds 1 --set "nodes.count=$1" --set 'nodes.seeds="first(2)"' \
+        --set nodes.acquainted=true --set 'quiet="0s"' --set "fault.0.rolling_restart.every=\"$((600000 / $1))ms\"" \
+        --set 'expect={ false_downs = 0 }')
+    python3 - "$known" "$start" "$restart" <<'END'
 import json, sys
-known, *others = [json.load(open(file))["runs"][0] for file in sys.argv[1:]]
-start = restart = "not measured"
-if others:
-    start, restart = "%.1f s" % others[0]["formed"], others[1]["false_downs"]
-print("%.3f s | %.2f s | %s | %s" % (known["last_detection"]["max"], known["converged"], start, restart))
+known, start, restart = [json.load(open(file))["runs"][0] for file in sys.argv[1:]]
+print("%.3f s | %.2f s | %.1f s | %d | %.0f B/s" % (known["last_detection"]["max"], known["converged"], start["formed"],
+                                                    restart["false_downs"], restart["bytes_per_second"]))
 END
 }
+# cost NAME: the time and the memory that a run of the simulator has taken.
+cost() { awk '{ printf "%.0f minutes, %.1f GB", $1 / 60, $2 * 1024 / 1e9 }' "$keep/$1.cost"; }
 # real NODES: what one real agent pays among so many simulated members, at rest and while they change.
 real() {
     local file=$keep/crowd-$1.txt
@@ -72,9 +68,9 @@ real() {
         /: resident/ { memory = value("MB") }
         /at rest: processor/ { cpu = value("ms/s") }
         /at rest: sent/ { sent = value("B/s") }
-        /each second: processor/ { busy_cpu = value("ms/s") }
-        /each second: sent/ { busy_sent = value("B/s") }
-        END { printf "%s | %s | %s | %s | %s | %s", joins, memory, cpu, sent, busy_cpu, busy_sent }' "$file"
+        /goes every .*: processor/ { busy_cpu = value("ms/s"); every = value("s:") + 0 }
+        /goes every .*: sent/ { busy_sent = value("B/s") }
+        END { printf "%s | %s | %s | %s | %d s | %s | %s", joins, memory, cpu, sent, every, busy_cpu, busy_sent }' "$file"
 }
 
 cat <<'END'
@@ -84,10 +80,10 @@ cat <<'END'
 
 ## What a member costs
 
-Its traffic does not grow with the cluster, and others soon know of a change, also if there are 10,000.
+Its traffic at rest does not grow with the cluster, and others soon know of a change, also if there are 10,000.
 
-| members, simulated | sent at rest | datagrams a second | most in one second, while one host crashes | crashed host known to all: median, slowest | crashed process known to all | changed tag known to all | all started within a minute: every view complete after the last start | all restarted within ten minutes: false Downs |
-|---:|---|---|---|---|---|---|---|---|
+| members, simulated | sent at rest | datagrams a second | most in one second, while one host crashes | crashed host known to all: median, slowest | crashed process known to all | changed tag known to all | all started within a minute: every view complete after the last start | all restarted within ten minutes: false Downs | sent meanwhile |
+|---:|---|---|---|---|---|---|---|---|---|
 END
 # If a figure is missing, the script ends: inside of `echo` that would go unnoticed.
 bytes=()
@@ -97,11 +93,19 @@ for nodes in "${sizes[@]}"; do
     bytes+=("${figures%% *}")
     echo "| $nodes | $figures | $others |"
 done
+largest=${sizes[-1]}
 list() { local IFS=,; echo "$*"; }
 cat <<END
 
 The bytes of this table are without the 28 bytes of the headers of IP and UDP. One member is down in each cluster, and the others look for it. That is most of what two of three
-members send.
+members send. From 1,000 members on, each figure is from one run.
+
+| what the simulation of $largest members takes, on one core | |
+|---|---|
+| at rest, and a crashed host | $(cost "crash-$largest-lan") |
+| a crashed process and a changed tag | $(cost "known-$largest") |
+| the start | $(cost "start-$largest") |
+| the restart | $(cost "restart-$largest") |
 
 \`\`\`mermaid
 xychart-beta
@@ -113,10 +117,11 @@ xychart-beta
 
 A real agent among simulated members that run in real time:
 
-| members | joins within | memory | CPU at rest | sent at rest, with headers | CPU while a member comes or goes each second | sent meanwhile |
-|---:|---|---|---|---|---|---|
+| members | joins within | memory | CPU at rest | sent at rest, with headers | a member comes or goes every | CPU meanwhile | sent meanwhile |
+|---:|---|---|---|---|---|---|---|
 END
-for nodes in 1000; do
+for nodes in "${sizes[@]}"; do
+    [ "$nodes" -ge 1000 ] || continue
     figures=$(real "$nodes")
     echo "| $nodes | $figures |"
 done

@@ -62,7 +62,8 @@ start() {
 # The n of the last event of agent I: how many members it sees, itself included.
 members_of() { sed -n '$s/.*"n":\([0-9]*\).*/\1/p' "$work/$1"; }
 
-# complete N SECONDS: waits until agents 1 to N see N members each.
+# complete N SECONDS: waits until agents 1 to N see N members each. It looks again after `poll` seconds.
+poll=0.05
 complete() {
     local n=$1 end=$(($(date +%s) + $2)) i
     for ((i = 1; i <= n; i++)); do
@@ -72,7 +73,7 @@ complete() {
                 tail -5 "$work/$i.log" >&2
                 exit 1
             fi
-            sleep 0.05
+            sleep "$poll"
         done
     done
 }

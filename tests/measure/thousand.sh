@@ -1,14 +1,17 @@
 #!/usr/bin/env bash
-# Real agents in a large number, all started at once with 64 seeds on this machine: when every view is complete, when all know
+# Real agents in a large number, all started at once on this machine: when every view is complete, when all know
 # that one was killed, and what each costs at rest: processor time, memory and bytes.
-# thousand.sh [NODES], by default 1000. PATIENCE=120: seconds to wait until all views are complete.
+# thousand.sh [NODES], by default 1000. SEEDS=1: how many of them are seeds. PATIENCE=120: seconds to wait until all views are complete.
 . "$(dirname "$0")/lib.sh"
 
 n=${1:-1000}
+seeds=${SEEDS:-1}
 # A random key of 32 bytes needs no stretching.
 CHISME_COOKIE=$(printf '5a%.0s' {1..32})
 # Otherwise this script gets no processor when it wants to start the next agent.
 launcher=(nice -n 19)
+# The times come from the events, and each look takes processor time from the agents.
+poll=1
 
 cpu() {
     local pid
@@ -16,8 +19,8 @@ cpu() {
 }
 
 begin=$(now)
-# Each finds one of the first 64 agents, as if by DNS. These find the first one.
-for ((i = 1; i <= n; i++)); do start "$i" --connect "$net.$((i <= 64 ? 1 : i % 64 + 1)):4747"; done
+# Each finds one of the first agents, as if by DNS. These find the first one.
+for ((i = 1; i <= n; i++)); do start "$i" --connect "$net.$((i <= seeds ? 1 : i % seeds + 1)):4747"; done
 started=$(now)
 report "$n agents started within" "$(ms $((started - begin)))" ms -
 complete "$n" "${PATIENCE:-120}"

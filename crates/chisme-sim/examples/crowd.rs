@@ -1,7 +1,8 @@
 //! Thousands of simulated nodes that run in real time and answer real agents: it shows what one member of a large cluster
 //! pays.
 //!
-//! Usage: `crowd NODES [SECONDS]`. With SECONDS, there is a change each time that so many have passed: in turn, a node crashes,
+//! Usage: `crowd NODES SECONDS`. The nodes rest until standard input has a line, or ends. Then there is a change every SECONDS:
+//! in turn, a node leaves,
 //! and comes back. Node *n* has the address 10.0.0.0 + *n* + 1, port 4747. Route 10.0.0.0/16 to this host before: `ip route add
 //! local 10.0.0.0/16 dev lo`. It runs until it is killed. `tests/measure/crowd.sh` uses it.
 
@@ -14,53 +15,75 @@ use anyhow::Context;
 use chisme_sim::{Cluster, Datagram, Setup};
 use quinn_udp::{RecvMeta, Transmit, UdpSocketState};
 
-/// How long the crowd waits for datagrams before it looks at the clock again.
+/// As in the program `chisme-sim`.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+/// How long the crowd sleeps when it has caught up with the clock.
 const TICK: Duration = Duration::from_millis(1);
 
-/// Nodes that are later than that behave as if they were overloaded, which would not measure what a healthy cluster costs.
-const TOO_LATE: Duration = Duration::from_secs(1);
+/// The most virtual time that passes between two looks at the socket. One change keeps 10,000 nodes busy for seconds. Their time
+/// passes more slowly then, but they still answer real agents soon.
+const STEP: Duration = Duration::from_micros(200);
 
-/// The nodes before this one never crash: they are contacts.
-const FIRST_TO_CRASH: usize = 100;
+/// If a step takes longer than this, real agents take the nodes for overloaded. That would not measure a healthy cluster.
+const SLOWEST_STEP: Duration = Duration::from_secs(1);
+
+/// If the nodes fall further behind than this, they do not catch up between the changes.
+const TOO_LATE: Duration = Duration::from_secs(10);
+
+/// The limit of connections that the crowd keeps open. An agent opens three, and one more if such a member leaves.
+const MAX_LIFELINES: usize = 512;
+
+/// The nodes before this one never leave: they are contacts.
+const FIRST_TO_LEAVE: usize = 100;
 
 fn main() -> anyhow::Result<()> {
     let mut arguments = std::env::args().skip(1);
     let nodes: usize = arguments.next().context("how many nodes?")?.parse()?;
-    let every = match arguments.next() {
-        Some(seconds) => Duration::from_secs_f64(seconds.parse()?),
-        None => Duration::MAX,
-    };
-    anyhow::ensure!(every == Duration::MAX || nodes > FIRST_TO_CRASH, "too few nodes can crash");
+    let seconds = arguments.next().context("how many seconds between two changes?")?.parse()?;
+    let every = Duration::try_from_secs_f64(seconds)?;
+    anyhow::ensure!(nodes > FIRST_TO_LEAVE, "a crowd has more than {FIRST_TO_LEAVE} nodes");
     let door = Door::open()?;
     let mut cluster = Cluster::builder().nodes(nodes).configure(configure).acquainted();
     let mut labels = BTreeMap::new();
     for label in cluster.running() {
         labels.insert(cluster.address(&label).ip(), label);
     }
+    // In their first moments, all nodes look up their seeds and open their lifelines.
+    cluster.run_live(Duration::from_secs(2));
     println!("{nodes} nodes are ready");
+    let waiting_for_line = std::thread::spawn(|| std::io::stdin().read_line(&mut String::new()));
 
     let begun = Instant::now() - cluster.elapsed();
-    let mut next_change = every;
+    let mut next_change = Duration::ZERO;
     let mut changes = 0;
     loop {
         let now = begun.elapsed();
-        for datagram in cluster.run_live(now.saturating_sub(cluster.elapsed())) {
+        let late = now.saturating_sub(cluster.elapsed());
+        for datagram in cluster.run_live(late.min(STEP)) {
             door.send(&datagram)?;
         }
-        let late = begun.elapsed().saturating_sub(cluster.elapsed());
-        anyhow::ensure!(late < TOO_LATE, "this host is too slow for {nodes} nodes");
+        let keeps_up = late < TOO_LATE && begun.elapsed() - now < SLOWEST_STEP;
+        anyhow::ensure!(
+            keeps_up,
+            "this host is too slow for {nodes} nodes: they are {late:?} behind"
+        );
+        if late < STEP {
+            std::thread::sleep(TICK);
+        }
         for datagram in door.receive()? {
             if let Some(label) = labels.get(&datagram.to.ip()) {
                 cluster.inject(datagram.from, label, &datagram.bytes);
             }
         }
-        if now >= next_change {
-            next_change += every;
+        if waiting_for_line.is_finished() && cluster.elapsed() >= next_change {
+            next_change = cluster.elapsed() + every;
             changes += 1;
-            // Every second time, the node that crashed before comes back.
-            let nth = (changes - 1) / 2 % (nodes - FIRST_TO_CRASH);
-            let label = format!("n{}", FIRST_TO_CRASH + nth);
-            if changes % 2 == 1 { cluster.crash(&label) } else { cluster.start(&label) }
+            // Every second time, the node that left before comes back.
+            let nth = (changes - 1) / 2 % (nodes - FIRST_TO_LEAVE);
+            let label = format!("n{}", FIRST_TO_LEAVE + nth);
+            if changes % 2 == 1 { cluster.leave(&label) } else { cluster.start(&label) }
         }
     }
 }
@@ -81,11 +104,10 @@ impl Door {
         let everywhere = SocketAddr::from(([0, 0, 0, 0], 4747));
         let udp = UdpSocket::bind(everywhere)?;
         let messages = UdpSocketState::new((&udp).into())?;
-        udp.set_nonblocking(false)?;
-        udp.set_read_timeout(Some(TICK))?;
+        udp.set_nonblocking(true)?;
         // Real nodes keep TCP connections to some others. It is enough that these stay open.
         let lifelines = TcpListener::bind(everywhere)?;
-        std::thread::spawn(move || lifelines.incoming().collect::<Vec<_>>());
+        std::thread::spawn(move || lifelines.incoming().take(MAX_LIFELINES).collect::<Vec<_>>());
         Ok(Self { udp, messages })
     }
 
@@ -101,7 +123,7 @@ impl Door {
         Ok(self.messages.try_send((&self.udp).into(), &transmit)?)
     }
 
-    /// Waits a moment for datagrams of a real process.
+    /// Returns the next datagrams of a real process, if some have arrived.
     fn receive(&self) -> anyhow::Result<Vec<Datagram>> {
         let mut buffer = [0; 1 << 16];
         let mut meta = [RecvMeta::default()];
@@ -114,7 +136,7 @@ impl Door {
         let RecvMeta { addr, dst_ip, len, stride, .. } = meta[0];
         let to = SocketAddr::new(dst_ip.context("the kernel names no destination")?, 4747);
         let mut datagrams = Vec::new();
-        for bytes in buffer[..len].chunks(stride) {
+        for bytes in buffer[..len].chunks(stride.max(1)) {
             datagrams.push(Datagram { from: addr, to, bytes: bytes.to_vec() });
         }
         Ok(datagrams)
