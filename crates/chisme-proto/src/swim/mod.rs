@@ -1,4 +1,4 @@
-//! foca does SWIM. This module hands it what happens, and takes the packets that it writes. No other file uses foca.
+//! foca does SWIM. This module hands it what happens, and takes the packets that it writes. No other module uses foca.
 //!
 //! foca holds the state and the incarnation of up to 256 members that are up, and the incarnation of this node. It probes a member in
 //! every second probe period, asks relays if that does not answer, and suspects it at last. It answers the questions of others, relays
@@ -8,10 +8,14 @@
 //! take, the faster that is. Names and addresses are in the member table, and the table says which of two
 //! statuses counts: `Node::apply_update` changes it first, and foca then. Only when a probe of foca fails, foca changes first,
 //! and the table follows in the same input. foca ends no suspicion: see `detector`.
+//!
+//! This file keeps foca in step with the member table. `probes` runs its probes, and `news` puts updates into packets.
 
 mod codec;
 #[cfg(test)]
 mod golden;
+mod news;
+mod probes;
 mod untold;
 
 use std::num::{NonZeroU8, NonZeroUsize};
@@ -22,14 +26,14 @@ use foca::{Header, Member, NoCustomBroadcast, Notification, State, TimerToken};
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
-use crate::context::{Audience, Context, FirstPing};
+use crate::context::{Audience, Context};
 use crate::identity::NameHash;
 use crate::me::Me;
 use crate::members::{Entry, Id, Incarnation, Index, Members};
-use crate::timers::Timer;
-use crate::wire::{Body, Message, PacketWriter, PeerRef, ProbeNumber, Update, encoded_len};
+use crate::wire::{Message, PeerRef, ProbeNumber, encoded_len};
 use crate::{Detector, Usage};
-use codec::{Codec, NextLen, carries_updates, read_packet, to_foca, write_header};
+use codec::{Codec, NextLen, read_packet, to_foca, write_header};
+pub(crate) use probes::ProbePeriod;
 use untold::Untold;
 
 /// How many packets carry an update, besides those to the neighbours.
@@ -37,9 +41,6 @@ const TRANSMISSIONS: u8 = 8;
 
 /// The limit of members that foca knows.
 const MOST_MEMBERS: usize = 256;
-
-/// The limit of packets that each neighbour gets at once. They have room for about 300 updates.
-const MOST_PACKETS: usize = 16;
 
 impl foca::Identity for Index {
     type Addr = Self;
@@ -68,15 +69,6 @@ pub(crate) struct Written<Member = PeerRef> {
     pub(crate) message: Message<Member>,
     /// The members of which it tells.
     pub(crate) about: Vec<Index>,
-}
-
-/// The result of the last probe, and the next probe.
-#[derive(Debug, Default)]
-pub(crate) struct ProbePeriod {
-    /// foca has no answer to the last probe, and suspects the member now, in this incarnation.
-    pub(crate) failed: Option<(Id, Incarnation)>,
-    /// The first Ping to the next member.
-    pub(crate) ping: Option<FirstPing>,
 }
 
 /// The probe of foca that is under way.
@@ -211,16 +203,6 @@ impl Swim {
         self.call(|foca, effects| foca.handle_timer(foca::Timer::RemoveDown(member), effects));
     }
 
-    /// If foca probes this member, the result does not count.
-    fn end_probe_of(&mut self, member: Index) {
-        if let Some(probe) = self.probe
-            && probe.member.index == member
-        {
-            self.hand_over(member, Message::Ack(probe.number));
-            self.probe = None;
-        }
-    }
-
     /// Returns whether foca knows this member while it is up. In a large cluster that is so if the last `halvings` bits of its
     /// name hash are those of this node. Fewer nodes probe each member then, but each probes fewer, so it is probed as often.
     pub(crate) fn may_keep(&self, member: &Entry) -> bool {
@@ -232,9 +214,10 @@ impl Swim {
     pub(crate) fn limit_members(&mut self, members: &Members) {
         while self.foca.num_members() > MOST_MEMBERS {
             self.halvings += 1;
-            for member in members.iter() {
-                if member.is_up() && !self.may_keep(member) {
-                    self.forget(member.id().index);
+            let known: Vec<Index> = self.foca.iter_members().map(|member| *member.id()).collect();
+            for index in known {
+                if !members.at(index).is_some_and(|member| self.may_keep(member)) {
+                    self.forget(index);
                 }
             }
         }
@@ -329,173 +312,6 @@ impl Swim {
         }
     }
 
-    /// Returns a packet as it travels: first an update if there is one, then what this node says of itself if that is new, and
-    /// then the present status of the members that foca has chosen.
-    pub(crate) fn finish(
-        &mut self,
-        message: Message,
-        first: Option<Update>,
-        about: &[Index],
-        me: &Me,
-        members: &Members,
-    ) -> Vec<u8> {
-        let mut packet = PacketWriter::new(message, me.room());
-        if let Some(update) = first {
-            packet.add(&update);
-        }
-        if !carries_updates(&message) {
-            return packet.bytes;
-        }
-        self.add_own_news(&mut packet, me);
-        add_updates(&mut packet, about, members);
-        packet.bytes
-    }
-
-    /// Ends the last probe, and begins the next one.
-    pub(crate) fn probe(&mut self, cx: &mut Context<'_>) -> ProbePeriod {
-        let Some(timer) = self.effects.probe_timer.take() else { return ProbePeriod::default() };
-        let last = self.probe.take();
-        if let Some(relay_timer) = self.effects.relay_timer.take() {
-            // The member has answered before relays were asked. foca must know that their time has passed.
-            self.call(|foca, effects| foca.handle_timer(relay_timer, effects));
-            self.effects.written.clear();
-        }
-        if let Some(last) = last
-            && let Some(member) = cx.members.exactly(&last.member)
-        {
-            // If the probe has failed, foca writes an update about the member.
-            self.next_len.store(encoded_len(&member.update()), Ordering::Relaxed);
-        }
-        self.is_unchecked = true;
-        self.call(|foca, effects| foca.handle_timer(timer, effects));
-        let ping = self.take_ping(cx);
-        self.set_timer(cx);
-        let mut failed = None;
-        if std::mem::take(&mut self.effects.has_failed)
-            && let Some(last) = last
-        {
-            failed = Some((last.member, last.incarnation));
-        }
-        ProbePeriod { failed, ping }
-    }
-
-    /// Takes the first Ping of a probe that foca has begun. foca chooses the members in a random order. Every second Ping goes to
-    /// the successor of this node instead, the first alive member after its own name hash. So each member has one that asks it
-    /// every other probe period.
-    fn take_ping(&mut self, cx: &mut Context<'_>) -> Option<FirstPing> {
-        let Written { to, message, about } = self.effects.written.pop()?;
-        let Message::Ping(number) = message else { return None };
-        let member = cx.members.at(to)?;
-        let packet = self.finish(Message::Ping(number), None, &about, cx.me, cx.members);
-        self.asked_successor = !self.asked_successor;
-        if self.asked_successor
-            && let Some(successor) = cx.members.after(cx.me.hash).find(|next| next.is_alive())
-        {
-            // To foca, its own choice has answered.
-            self.hand_over(to, Message::Ack(number));
-            return Some(FirstPing { to: successor.id(), number, packet, is_by_foca: false });
-        }
-        let incarnation = member.status.incarnation;
-        self.probe = Some(Probe { member: member.id(), incarnation, number });
-        cx.timers.set(Timer::Relays, cx.now + cx.config.detector.probe_timeout);
-        Some(FirstPing { to: member.id(), number, packet, is_by_foca: true })
-    }
-
-    /// Returns the member that is probed at present.
-    pub(crate) fn probed(&self) -> Option<Id> {
-        self.probe.map(|probe| probe.member)
-    }
-
-    /// Asks these relays if the present probe has no answer. foca writes the question for random members, but it fits any.
-    pub(crate) fn ask_relays(&mut self, relays: Vec<Id>, cx: &mut Context<'_>) {
-        let Some(timer) = self.effects.relay_timer.take() else { return };
-        self.call(|foca, effects| foca.handle_timer(timer, effects));
-        let Some(Written { message, about, .. }) = self.effects.written.pop() else { return };
-        let Some(target) = self.probed().and_then(|id| cx.members.exactly(&id)) else { return };
-        let message = message.rename(|_| target.peer_ref());
-        for to in relays {
-            let packet = self.finish(message, None, &about, cx.me, cx.members);
-            cx.send_to(to, Body::Swim(packet.into()));
-        }
-    }
-
-    /// The present probe counts as answered, because silence would say nothing about the member.
-    pub(crate) fn excuse_probe(&mut self) {
-        if let Some(probe) = self.probe {
-            self.hand_over(probe.member.index, Message::Ack(probe.number));
-        }
-    }
-
-    /// A member has shown that it is there. If this node probes it, that counts like an Ack.
-    pub(crate) fn end_probe_as_answered(&mut self, member: &Entry) {
-        if let Some(probe) = self.probe
-            && self.is_probing(member)
-        {
-            self.hand_over(member.id().index, Message::Ack(probe.number));
-        }
-    }
-
-    pub(crate) fn is_probing(&self, member: &Entry) -> bool {
-        self.probe.is_some_and(|probe| probe.member == member.id())
-    }
-
-    /// Returns whether random members have to hear of something.
-    pub(crate) fn has_news(&self) -> bool {
-        self.own_news > 0 || self.foca.updates_backlog() > 0
-    }
-
-    /// Returns whether the neighbours have to hear of something.
-    pub(crate) fn has_news_for_neighbours(&self) -> bool {
-        self.own_news > 0 || !self.untold.is_empty()
-    }
-
-    /// Sends each of these members a packet of waiting updates.
-    pub(crate) fn tell_some(&mut self, members: &[Id], cx: &mut Context<'_>) {
-        for to in members {
-            let about = self.next_updates();
-            let packet = self.finish(Message::Gossip, None, &about, cx.me, cx.members);
-            cx.send_to(*to, Body::Swim(packet.into()));
-        }
-    }
-
-    /// Sends each neighbour what has changed since the last call, in up to [`MOST_PACKETS`]. Anti-entropy finds the rest.
-    pub(crate) fn tell_neighbours(&mut self, neighbours: &[Id], cx: &mut Context<'_>) {
-        if neighbours.is_empty() {
-            return;
-        }
-        let updates = self.untold.take(cx.members);
-        let mut rest = updates.as_slice();
-        for _ in 0..MOST_PACKETS {
-            let mut packet = PacketWriter::new(Message::Gossip, cx.me.room());
-            self.add_own_news(&mut packet, cx.me);
-            let told = packet.add_all(rest);
-            for to in neighbours {
-                cx.send_to(*to, Body::Swim(packet.bytes.clone().into()));
-            }
-            rest = &rest[told..];
-            if rest.is_empty() || told == 0 {
-                return;
-            }
-        }
-    }
-
-    /// Adds what this node says of itself, if that is new.
-    fn add_own_news(&mut self, packet: &mut PacketWriter, me: &Me) {
-        if self.own_news > 0 && packet.add(&me.update()) {
-            self.own_news -= 1;
-        }
-    }
-
-    /// Takes a packet of updates from foca's queue. Those that foca has told least come first. foca adds updates only to messages,
-    /// and costs least if it answers a Ping: for gossip it would go through all members.
-    fn next_updates(&mut self) -> Vec<Index> {
-        let Some(anybody) = self.foca.iter_members().next().map(|member| *member.id()) else {
-            return Vec::new();
-        };
-        self.hand_over(anybody, Message::Ping(0));
-        self.effects.written.pop().map_or(Vec::new(), |ack| ack.about)
-    }
-
     /// Returns whether as many updates wait as the member table has `places`. foca keeps one for each member, so some are about
     /// members that were forgotten since.
     pub(crate) fn is_full(&self, places: usize) -> bool {
@@ -510,16 +326,6 @@ impl Swim {
             self.untold = Untold::default();
             self.excuse_probe();
         }
-    }
-
-    /// Sets the timer of the next probe if foca has asked for one.
-    pub(crate) fn set_timer(&mut self, cx: &mut Context<'_>) {
-        let Some(mut after) = self.effects.next_probe.take() else { return };
-        if std::mem::take(&mut self.effects.cycle_begins) {
-            // Nodes that start together do not probe together.
-            after = after * cx.rng.random_range(1..=1_000) / 1_000;
-        }
-        cx.timers.set(Timer::Probe, cx.now + after);
     }
 
     pub(crate) fn usage(&self, places: usize) -> Usage {
@@ -568,17 +374,6 @@ impl foca::Runtime<Index> for &mut Effects {
             foca::Timer::SendIndirectProbe { .. } => self.relay_timer = Some(event),
             // `detector` ends suspicions, and the member table forgets members that are down.
             _ => {}
-        }
-    }
-}
-
-/// Adds the present status of these members, as far as there is room.
-fn add_updates(packet: &mut PacketWriter, about: &[Index], members: &Members) {
-    for index in about {
-        // It may have been forgotten since.
-        let Some(member) = members.at(*index) else { continue };
-        if !packet.add(&member.update()) {
-            return;
         }
     }
 }
