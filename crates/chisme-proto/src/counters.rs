@@ -93,8 +93,10 @@ counters! {
     refusals,
     /// Updates from others that did not change the member table.
     updates_withheld,
-    /// Newcomers and reported members that were ignored because the member table was full.
+    /// Newcomers that were refused because of `max_members`, and reported members that were ignored because the member table was full.
     members_turned_away,
+    /// Members that came up while `max_members` were up already, because another member had let them in.
+    members_over_limit,
     /// Reports of unknown members that were ignored because the node knew too many from reports only.
     reports_limited,
     /// Tombstones forgotten after a long time, or because there were too many.

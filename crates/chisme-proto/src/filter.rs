@@ -133,7 +133,7 @@ pub(crate) fn judge(update: &Update, cx: &mut Context<'_>) -> Judgement {
     }
     // A member that is down needs no room to stay down.
     let needs_room = entry.is_none() || update.status().is_up();
-    if needs_room && cx.members.up() >= cx.config.max_members {
+    if needs_room && cx.members.up() >= cx.config.room_for_members() {
         cx.counters.members_turned_away += 1;
         return Judgement::Withheld;
     }

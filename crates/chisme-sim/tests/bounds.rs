@@ -60,11 +60,12 @@ fn full_member_table_rejects_newcomers() {
 #[test]
 fn full_member_table_rejects_returning_members() {
     for seed in seeds(5) {
-        let mut cluster = Cluster::of(4, seed);
-        cluster.setup("n0").config.max_members = 4;
-        cluster.crash("n0");
-        cluster.start("n0");
-        cluster.start("n4");
+        let mut cluster = Cluster::new(seed);
+        cluster.setup("late").config.max_members = 4;
+        for label in ["n0", "n1", "n2", "n3", "n4"] {
+            cluster.setup(label).config.max_members = 4;
+            cluster.start(label);
+        }
         cluster.expect_complete_within(secs(10));
         cluster.crash("n4");
         cluster.run_for(secs(20));

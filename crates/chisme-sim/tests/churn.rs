@@ -89,6 +89,49 @@ fn simultaneous_start_keeps_member_limit() {
     }
 }
 
+#[test]
+fn views_agree_when_seeds_exceed_limit() {
+    for seed in seeds(2) {
+        let mut cluster = Cluster::new(seed);
+        let all = labels(0..40);
+        for (n, label) in all.iter().enumerate() {
+            let setup = cluster.setup(label);
+            setup.config.max_members = 29;
+            setup.seeds = Some(vec![format!("n{}", (n + 1) % 3)]);
+        }
+        start(&mut cluster, &all[..3]);
+        cluster.expect_complete_within(secs(5));
+        for label in &all[3..] {
+            cluster.start(label);
+        }
+        cluster.expect_complete_within(secs(10));
+        for label in &all {
+            assert!(cluster.counters(label).members_over_limit > 0, "{label}");
+        }
+        cluster.start("late");
+        cluster.run_for(secs(30));
+        assert!(reports_full(&cluster, "late"));
+        assert!(cluster.up_view("late").is_empty());
+        assert_eq!(cluster.count_kind("suspect", Instant::default()), 0);
+
+        // A member that was cut off is no newcomer.
+        cluster.crash("late");
+        cluster.isolate("n20");
+        cluster.run_for(secs(60));
+        cluster.heal();
+        cluster.expect_complete_within(secs(10));
+    }
+}
+
+#[test]
+fn member_table_ends_at_twice_the_limit() {
+    let mut cluster = Cluster::new(1);
+    cluster.setup("n1").config.max_members = 3;
+    start(&mut cluster, &labels(0..10));
+    cluster.run_for(secs(10));
+    assert_eq!(cluster.up_view("n1").len(), 6);
+}
+
 fn reports_full(cluster: &Cluster, label: &str) -> bool {
     let mut events = cluster.events_of(label).iter();
     events.any(|(_, event)| matches!(event, Event::Refused { reason: Refusal::Full { .. }, .. }))
@@ -119,6 +162,34 @@ fn crashed_host_is_found_during_restarts() {
         restart(&mut cluster, &labels(80..246));
         for observer in labels(246..299) {
             assert!(!cluster.up_view(&observer).contains("n299"), "{observer}");
+        }
+    }
+}
+
+#[test]
+fn overloaded_nodes_wait_longer_for_busy_member() {
+    for seed in seeds(1) {
+        let mut cluster = Cluster::builder().nodes(100).seed(seed).acquainted();
+        // The nodes learn that kernels answer.
+        cluster.run_for(secs(15));
+        restart(&mut cluster, &labels(1..80));
+        cluster.freeze("n99");
+        let observers = labels(80..99);
+        for label in &observers {
+            cluster.freeze(label);
+        }
+        cluster.run_for(secs(5));
+        for label in &observers {
+            cluster.thaw(label);
+        }
+        cluster.run_for(secs(35));
+        assert!(!cluster.up_view("n0").contains("n99"), "n0 was not overloaded");
+        for label in &observers {
+            assert!(cluster.up_view(label).contains("n99"), "{label}");
+        }
+        cluster.run_for(secs(20));
+        for label in &observers {
+            assert!(!cluster.up_view(label).contains("n99"), "{label}");
         }
     }
 }

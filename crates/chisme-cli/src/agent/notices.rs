@@ -34,13 +34,17 @@ pub(super) fn problems(report: &StatusReport) -> Vec<String> {
             "alone, and no seed answers: no node runs there yet, or {WRONG_KEY_HINT}"
         ));
     }
-    if report.counters.get("members_turned_away").is_some_and(|count| *count > 0) {
+    if has_counted(report, "members_turned_away") || has_counted(report, "members_over_limit") {
         problems.push(
             "the cluster has more members than --max-members allows: set it higher, alike on all nodes"
                 .to_owned(),
         );
     }
     problems
+}
+
+fn has_counted(report: &StatusReport, counter: &str) -> bool {
+    report.counters.get(counter).is_some_and(|count| *count > 0)
 }
 
 /// The notices, oldest first.

@@ -118,7 +118,8 @@ pub(crate) struct AgentArgs {
     #[arg(long, value_name = "PRESET", default_value_t, help_heading = "Members")]
     pub(crate) preset: Preset,
     /// The maximum number of other members. Use the same value on all nodes, above the size of the
-    /// cluster. Further nodes are rejected. [default: 65536]
+    /// cluster. Further nodes are rejected. If other members let more in, the agent warns,
+    /// and lists up to twice as many. [default: 65536]
     #[arg(long, value_name = "N", value_parser = values::member_count, help_heading = "Members")]
     pub(crate) max_members: Option<usize>,
     /// How long members that are down are remembered. `chisme forget` does it at once, on all nodes. [default: 72h]

@@ -40,6 +40,9 @@ const ENOUGH: usize = 3;
 /// questions a second in all, and the agents of one host share that.
 const SAMPLE: usize = 12;
 
+/// How many times as long a process may be busy if high churn overloads the host of this node.
+const TIMES_IF_OVERLOADED: u32 = 4;
+
 /// The maximum number of kernels. Beyond it, this node forgets all of them, and learns them again.
 const MAX_KERNELS: usize = 16_384;
 
@@ -197,6 +200,16 @@ impl Inquiry {
     pub(super) fn is_busy(&self) -> bool {
         self.suspicion.is_some_and(|suspicion| suspicion.is_busy)
     }
+}
+
+/// Returns until when a busy process stays suspect.
+pub(super) fn busy_until(suspected_at: Instant, cx: &Context<'_>) -> Instant {
+    let timeout = cx.config.detector.busy_timeout;
+    if cx.members.churn.has_overloaded_since(suspected_at) {
+        // The suspect has the same work. Of a thousand agents that start on two processors, some wait 18 s for one.
+        return suspected_at + timeout.saturating_mul(TIMES_IF_OVERLOADED);
+    }
+    suspected_at + timeout
 }
 
 /// Returns the path of a member. If this node has none, returns the first address that the member names. Returns none if the

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use super::busy::contradicts_busy;
+use super::busy::{busy_until, contradicts_busy};
 use super::{FailureDetector, Inquiry, STAGGER, near};
 use crate::context::{Action, Context};
 use crate::members::{Id, Incarnation, Status};
@@ -205,7 +205,7 @@ impl FailureDetector {
         let settings = &cx.config.detector;
         let Some(suspicion) = inquiry.suspicion else { return false };
         if suspicion.is_reported_down {
-            let busy_until = suspicion.suspected_at + settings.busy_timeout;
+            let busy_until = busy_until(suspicion.suspected_at, cx);
             if suspicion.is_busy && cx.now < busy_until && !contradicts_busy(inquiry, cx) {
                 inquiry.next = busy_until;
                 return true;

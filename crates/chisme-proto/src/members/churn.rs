@@ -17,11 +17,12 @@ const FEWEST_MEMBERS: usize = 64;
 /// How long it then counts as high. That is longer than the longest pause of forwarding.
 const LASTS: Duration = Duration::from_secs(3);
 
-/// How long high churn may last before this node slows down. Hundreds of nodes that start together know each other sooner.
-const SHORT: Duration = Duration::from_secs(5);
+/// How long high churn may last before this node slows down. Hundreds of nodes that start together need less time.
+const SLOWS_DOWN_AFTER: Duration = Duration::from_secs(5);
 
-/// If a timer fires so late, the host is overloaded.
+/// If a timer fires so late, the host counts as overloaded for so long.
 const LATE: Duration = Duration::from_millis(50);
+const OVERLOADED_FOR: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub(crate) struct Churn {
@@ -29,6 +30,8 @@ pub(crate) struct Churn {
     high_since: Instant,
     high_until: Instant,
     overloaded_until: Instant,
+    /// When a timer was last late while churn was high.
+    late_in_churn: Option<Instant>,
 }
 
 impl Default for Churn {
@@ -39,6 +42,7 @@ impl Default for Churn {
             high_since: start,
             high_until: start,
             overloaded_until: start,
+            late_in_churn: None,
         }
     }
 }
@@ -56,15 +60,26 @@ impl Churn {
     }
 
     /// Notes by how much a timer is late.
-    pub(crate) fn timer_is_late(&mut self, by: Duration, now: Instant) {
-        if by >= LATE {
-            self.overloaded_until = now + SHORT;
+    pub(crate) fn note_lateness(&mut self, by: Duration, now: Instant) {
+        if by < LATE {
+            return;
         }
+        self.overloaded_until = now + OVERLOADED_FOR;
+        // A process that waits for a processor counts no joins meanwhile.
+        let was_high_when_due = now < self.high_until + by;
+        if was_high_when_due {
+            self.late_in_churn = Some(now);
+        }
+    }
+
+    /// Returns whether high churn has overloaded this host since a moment, or shortly before it.
+    pub(crate) fn has_overloaded_since(&self, since: Instant) -> bool {
+        self.late_in_churn.is_some_and(|late| late + OVERLOADED_FOR >= since)
     }
 
     /// Returns whether this node forwards joins and compares digests less often: high churn lasts, or overloads the host.
     pub(crate) fn slows_down(&self, now: Instant) -> bool {
-        let has_lasted = now - self.high_since >= SHORT;
+        let has_lasted = now - self.high_since >= SLOWS_DOWN_AFTER;
         self.is_high(now) && (has_lasted || now < self.overloaded_until)
     }
 

@@ -43,7 +43,7 @@ pub(super) struct List<'a> {
 impl List<'_> {
     /// Returns the members with the prefix. There is seldom more than one.
     pub(super) fn candidates(&self) -> impl Iterator<Item = Index> {
-        let first = self.rows.partition_point(|row| row.prefix < self.prefix);
+        let first = rows_below(self.rows, self.prefix);
         self.rows[first..].iter().take_while(|row| row.prefix == self.prefix).map(|row| row.index)
     }
 
@@ -73,7 +73,7 @@ impl Order {
         let prefix = prefix_of(hash);
         let list = list_of(hash);
         let rows = &self.lists[list];
-        let mut nth = rows.partition_point(|row| row.prefix < prefix);
+        let mut nth = rows_below(rows, prefix);
         while let Some(row) = rows.get(nth)
             && row.prefix == prefix
             && is_before(row.index)
@@ -100,7 +100,7 @@ impl Order {
     }
 
     /// Returns the members from a position on, and then the others.
-    pub(super) fn from(&self, position: Position) -> impl DoubleEndedIterator<Item = Index> {
+    pub(super) fn ring_from(&self, position: Position) -> impl DoubleEndedIterator<Item = Index> {
         let (before, from_list) = self.lists.split_at(position.list);
         let (rows_before, rows) = from_list[0].split_at(position.nth);
         let above = rows.iter().chain(from_list[1..].iter().flatten());
@@ -125,6 +125,11 @@ impl Order {
         });
         rows.take_while(move |row| row.prefix <= prefix_of(last)).map(|row| row.index)
     }
+}
+
+/// Counts the rows with a lower prefix. A list is short and seldom in the cache, so a binary search would wait longer for memory.
+fn rows_below(rows: &[Row], prefix: u32) -> usize {
+    rows.iter().filter(|row| row.prefix < prefix).count()
 }
 
 const fn prefix_of(hash: NameHash) -> u32 {

@@ -14,7 +14,7 @@ impl Node {
     pub(super) fn shift_if_frozen(&mut self) -> bool {
         let Some(late) = self.timers.shift_if_late(self.now) else { return false };
         self.counters.freezes += 1;
-        self.members.churn.timer_is_late(late, self.now);
+        self.members.churn.note_lateness(late, self.now);
         self.components.detector.shift(late);
         self.components.contacts.shift(late);
         self.components.messages.shift(late);
@@ -30,7 +30,7 @@ impl Node {
 
     pub(super) fn handle_timeouts(&mut self) {
         if let Some(due) = self.timers.next() {
-            self.members.churn.timer_is_late(self.now - due, self.now);
+            self.members.churn.note_lateness(self.now - due, self.now);
         }
         while let Some(timer) = self.timers.pop_due(self.now) {
             if self.phase == Phase::Leaving && timer == Timer::Detector {

@@ -3,8 +3,9 @@
 //! One window per name and session, opened at first contact, for the present session of a name and
 //! the one that it replaces. Nothing here knows keys or sockets.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
+use super::by_name::ByName;
 use crate::envelope::Sequence;
 use crate::identity::NameHash;
 use crate::{Session, Usage};
@@ -31,7 +32,7 @@ pub(crate) enum Verdict {
 /// The windows of all senders.
 #[derive(Debug, Default)]
 pub(crate) struct Windows {
-    senders: BTreeMap<NameHash, NameWindows>,
+    senders: ByName<NameWindows>,
     /// The newest session that was forgotten. Unknown names up to this session have to prove themselves.
     floor: Option<Session>,
     /// The most members that were ever up at one time.
@@ -96,7 +97,7 @@ impl Windows {
         sequence: Sequence,
         is_proved: bool,
     ) -> Verdict {
-        if let Some(sender) = self.senders.get_mut(&name)
+        if let Some(sender) = self.senders.get_mut(name)
             && let Some(window) = sender.window(session)
         {
             return window.accept(sequence, is_proved);
@@ -110,7 +111,7 @@ impl Windows {
         let is_full = self.len() >= self.room();
         let mut window = Window::default();
         let verdict = window.accept(sequence, is_proved);
-        match self.senders.get_mut(&name) {
+        match self.senders.get_mut(name) {
             Some(sender) => sender.open(session, window),
             None if is_full => return Verdict::OverLimit,
             None => {
@@ -124,7 +125,7 @@ impl Windows {
     /// Notes that the sender has proved to be at this number now. A window that a forged number has
     /// moved is moved back.
     pub(crate) fn confirm(&mut self, name: NameHash, session: Session, sequence: Sequence) {
-        if let Some(sender) = self.senders.get_mut(&name)
+        if let Some(sender) = self.senders.get_mut(name)
             && let Some(window) = sender.window(session)
         {
             *window = Window::up_to(sequence);
@@ -133,19 +134,19 @@ impl Windows {
 
     /// Returns the newest session of a name that has a window.
     pub(crate) fn newest(&self, name: NameHash) -> Option<Session> {
-        self.senders.get(&name).map(|sender| sender.newest.session)
+        self.senders.get(name).map(|sender| sender.newest.session)
     }
 
     /// Forgets the windows of a name. What was recorded of its sessions stays refused.
     pub(crate) fn forget(&mut self, name: NameHash) {
-        if let Some(sender) = self.senders.remove(&name) {
+        if let Some(sender) = self.senders.remove(name) {
             self.floor = self.floor.max(Some(sender.newest.session));
         }
     }
 
     /// Forgets the windows of all names but these.
     pub(crate) fn keep_only(&mut self, wanted: impl Fn(NameHash) -> bool) {
-        let names = self.senders.keys().copied();
+        let names = self.senders.names();
         let unwanted: Vec<NameHash> = names.filter(|&name| !wanted(name)).collect();
         for name in unwanted {
             self.forget(name);

@@ -2,6 +2,8 @@
 //!
 //! Each check looks at a single node, before and after an input.
 
+use std::collections::BTreeMap;
+
 use chisme_proto::{Input, Instant, MemberView, NodeName, NodeStatus};
 
 use crate::world::{Member, Observer, ProcessState, Sent, World};
@@ -62,11 +64,11 @@ impl Sizes {
     }
 
     /// Checks that the sizes of a node are within their limits.
-    fn holds(&mut self, status: &NodeStatus, max_members: usize) -> Result<(), String> {
+    fn holds(&mut self, status: &NodeStatus, room: usize) -> Result<(), String> {
         self.most_live = self.most_live.max(status.live);
         let windows = WINDOWS.max(WINDOWS_PER_MEMBER * self.most_live);
         for (what, is, most) in [
-            ("members", status.live as u64, max_members as u64 + 1),
+            ("members", status.live as u64, room as u64 + 1),
             ("tombstones", status.tombstones as u64, TOMBSTONES.max(status.live) as u64),
             ("replay windows", status.windows as u64, windows as u64),
             ("outputs dropped", status.counters.outputs_dropped, 0),
@@ -122,10 +124,8 @@ fn rejected(status: &NodeStatus) -> u64 {
 pub(crate) struct UsageLimits {
     /// By machine.
     sizes: Vec<Sizes>,
-    /// The state before the current input, if the input is checked.
-    before: Option<Before>,
-    /// The number of datagrams considered for the check of rejections.
-    looked: u64,
+    /// By machine, the state before its current input, if the input is checked.
+    before: BTreeMap<usize, Before>,
 }
 
 impl UsageLimits {
@@ -151,13 +151,14 @@ impl Observer for UsageLimits {
         if !matches!(input, Input::Datagram { .. }) {
             return;
         }
-        self.looked += 1;
+        // The nodes take turns.
+        let turn = self.sizes[machine].inputs + machine as u64;
         let all = world.hosts.len();
         if let Some(process) = &world.hosts[machine].process
-            && (all <= SMALL || self.looked.is_multiple_of(all as u64))
+            && (all <= SMALL || turn.is_multiple_of(all as u64))
         {
             let node = &process.node;
-            self.before = Some(Before { status: node.status(), members: node.members() });
+            self.before.insert(machine, Before { status: node.status(), members: node.members() });
         }
     }
 
@@ -166,7 +167,8 @@ impl Observer for UsageLimits {
             check_queues(world, machine);
         }
         let host = &world.hosts[machine];
-        if let (Some(before), Some(process)) = (self.before.take(), &host.process)
+        if let Some(before) = self.before.remove(&machine)
+            && let Some(process) = &host.process
             && let Some(difference) = before.disturbed(&process.node)
         {
             let label = &host.label;
@@ -185,7 +187,7 @@ impl Observer for UsageLimits {
             return;
         }
         let status = process.node.status();
-        if let Err(broken) = sizes.holds(&status, host.setup.config.max_members) {
+        if let Err(broken) = sizes.holds(&status, host.setup.config.room_for_members()) {
             world.broken(&format!("{}: {broken}", host.label));
         }
     }
