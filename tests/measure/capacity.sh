@@ -5,9 +5,11 @@
 . "$(dirname "$0")/lib.sh"
 simulator
 cd "$here"
+# If the allocator of the simulator returns memory to the kernel, it splits huge pages, and each access takes longer.
+export MIMALLOC_PURGE_DELAY=-1
 keep=${KEEP:-$work}
 mkdir -p "$keep"
-if [ $# -gt 0 ]; then sizes=("$@"); else sizes=(3 32 128 512 10000); fi
+if [ $# -gt 0 ]; then sizes=("$@"); else sizes=(3 32 128 512 5000 10000); fi
 
 # result NAME ARGUMENT...: the file with the result of a run of the simulator. Its seconds and kilobytes are beside it.
 result() {
@@ -100,7 +102,7 @@ cat <<END
 The bytes of this table are without the 28 bytes of the headers of IP and UDP. One member is down in each cluster, and the others look for it. That is most of what two of three
 members send. From 1,000 members on, each figure is from one run.
 
-| what the simulation of $largest members takes, on one core | |
+| what the simulation of $largest members takes, on two cores | |
 |---|---|
 | at rest, and a crashed host | $(cost "crash-$largest-lan") |
 | a crashed process and a changed tag | $(cost "known-$largest") |

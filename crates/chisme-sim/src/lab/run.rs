@@ -38,8 +38,15 @@ const CHECK_STOP: u64 = 256;
 /// Runs a scenario with one seed at one point of its grid. The same arguments give the same outcome
 /// on every platform. Panics are caught and reported in the outcome.
 pub fn run(scenario: &Scenario, point: &Point, seed: u64) -> Outcome {
-    let outcome = run_with(scenario, point, seed, &Arc::default(), |_| ());
+    let outcome = run_with(scenario, point, seed, &Arc::default(), Threads::One, |_| ());
     outcome.expect("nobody has asked for its end")
+}
+
+/// How many threads one run uses. Unless a node panics or logs an error, the outcome does not depend on it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Threads {
+    One,
+    Two,
 }
 
 /// Cancels a run when its flag is set.
@@ -60,6 +67,7 @@ pub(super) fn run_with(
     point: &Point,
     seed: u64,
     stop: &Arc<AtomicBool>,
+    threads: Threads,
     when_formed: impl Fn(&mut Cluster),
 ) -> Option<Outcome> {
     let here = prepare(scenario, point, seed);
@@ -71,7 +79,12 @@ pub(super) fn run_with(
     run.cluster.world.observe(Stop(Arc::clone(stop)));
     let errors = Errors::default();
     let name = format!("scenario {}, point {point:?}, seed {seed}", scenario.name);
-    let result = errors.listen(|| panics::catch(&name, || run.play(when_formed)));
+    let result = errors.listen(|| {
+        if threads == Threads::Two {
+            run.cluster.world.use_second_thread(&name);
+        }
+        panics::catch(&name, || run.play(when_formed))
+    });
     if let Err(cause) = result {
         run.found(verdict_of(cause));
     }

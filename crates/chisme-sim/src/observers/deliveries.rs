@@ -73,7 +73,8 @@ impl Observer for Deliveries {
 const MIN: Session = Session::from_u64(0);
 
 impl Deliveries {
-    /// All members that are up for the sender have to receive this message.
+    /// All members that are up for the sender have to receive this message. This may read all nodes, because only a command
+    /// publishes such a message, and no time passes during a command.
     fn published(&mut self, world: &World, machine: usize, sender: Sender, number: u64) {
         let Some(process) = &world.hosts[machine].process else { return };
         for (index, host) in world.hosts.iter().enumerate() {

@@ -23,14 +23,13 @@ fn awake(world: &World) -> impl Iterator<Item = (&Host, &Member)> {
 /// Returns whether every running node sees exactly the other running nodes, in their current
 /// sessions.
 pub(crate) fn are_complete(world: &World) -> bool {
-    // Comparing the counts first is cheap and finds most incomplete views.
+    have_right_sizes(world) && incomplete(world).is_none()
+}
+
+/// Returns whether each view has as many members as there are. That is cheap, and finds most incomplete views.
+fn have_right_sizes(world: &World) -> bool {
     let all = world.running().count();
-    for (host, _) in awake(world) {
-        if host.record.view.up() + 1 != all {
-            return false;
-        }
-    }
-    incomplete(world).is_none()
+    awake(world).all(|(host, _)| host.record.view.up() + 1 == all)
 }
 
 /// Describes the first incomplete view, if there is one.
@@ -95,7 +94,11 @@ fn differences(label: &str, node: &Member, all: &RunningNodes) -> String {
 /// not checked.
 pub(crate) fn wrong(world: &World) -> Option<String> {
     if !world.disturbances.continue_after(world.now) {
-        return if are_complete(world) { unknown_record(world) } else { incomplete(world) };
+        if !have_right_sizes(world) {
+            return incomplete(world);
+        }
+        // Comparing all members of all views takes longest, so it comes last.
+        return unknown_record(world).or_else(|| incomplete(world));
     }
     let running: BTreeSet<&NodeName> = world.running().map(|(host, _)| &host.setup.name).collect();
     (0..world.hosts.len()).find_map(|observer| wrong_at(world, observer, &running))

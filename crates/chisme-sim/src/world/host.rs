@@ -170,6 +170,10 @@ pub(super) struct WrongDns {
 pub(crate) struct Process {
     pub(crate) node: Member,
     since: Instant,
+    /// Whether the node has got its next input early: see `lookahead`.
+    pub(super) has_handled_early: bool,
+    /// The true time of the first timer, as the node told it after its last outputs.
+    pub(super) first_timer: Option<Instant>,
     /// The time of the earliest wake-up in the cluster's queue.
     pub(crate) wake: Option<Instant>,
     /// How many active faults freeze the process, and how many only stall its reading. It continues
@@ -238,6 +242,8 @@ impl Host {
         self.process = Some(Process {
             node,
             since: now,
+            has_handled_early: false,
+            first_timer: None,
             wake: None,
             frozen: 0,
             stalled: 0,
@@ -322,7 +328,11 @@ impl Process {
         *self.older_than_timer.get_or_insert(self.inbox.len()) > 0
     }
 
-    fn reads_at_once(&self, now: Instant) -> bool {
+    pub(super) fn has_timer_due(&self, now: Instant) -> bool {
+        self.first_timer.is_some_and(|at| at <= now)
+    }
+
+    pub(super) fn reads_at_once(&self, now: Instant) -> bool {
         self.reads() && self.inbox.is_empty() && self.busy_until <= now
     }
 }

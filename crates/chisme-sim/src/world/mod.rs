@@ -9,6 +9,7 @@
 //!   records which machines do not work as usual.
 //! - `host` is a machine with its `clock` and its process. The process runs a `member`: a production node or the
 //!   `baseline`. Its `process_log` contains what it has reported, and `view` the members in it.
+//! - `lookahead` finds inputs that nodes can handle early, on the thread of the `helper`.
 //! - `dissect` classifies datagrams, `hash` contains fast hashes, and `panics` attributes panics to nodes.
 
 mod acquaint;
@@ -19,9 +20,11 @@ mod disturbance;
 mod dns;
 mod event;
 mod hash;
+mod helper;
 mod host;
 mod kernels;
 mod lifelines;
+mod lookahead;
 mod machines;
 mod member;
 mod network;
@@ -50,6 +53,7 @@ pub(crate) use event::{Held, Lifeline, Scheduled, Sent};
 pub(crate) use hash::{Digest, FastMap};
 pub(crate) use host::{EPOCH_MILLIS, Host, Process};
 pub use host::{ProcessState, Setup, keys};
+use lookahead::Lookahead;
 pub(crate) use member::Member;
 pub use network::{Datagram, Network};
 pub(crate) use network::{EffectCounts, NodeSet, Pulse, RuleId, Scope, in_order, part_of_all};
@@ -63,7 +67,8 @@ pub(crate) use view::{SeenMember, View, change};
 
 /// Sees everything that happens in a world, and changes nothing.
 ///
-/// An observer that finds a broken rule calls [`World::broken`].
+/// An observer that finds a broken rule calls [`World::broken`]. While time passes, it may read only the node of the machine that
+/// the call names, because others may be on the second thread.
 pub(crate) trait Observer: Any + Send {
     /// An event is taken from the queue.
     fn begins(&mut self, _: &World, _event: &Scheduled) {}
@@ -80,7 +85,7 @@ pub(crate) trait Observer: Any + Send {
     /// A process ends. It still exists.
     fn ends(&mut self, _: &World, _machine: usize, _how: ProcessState) {}
 
-    /// A node gets an input.
+    /// A node gets an input. With a second thread, events of other machines may come before [`handled`](Self::handled).
     fn input(&mut self, _: &World, _machine: usize, _input: &Input<'_>) {}
 
     /// The node has handled the input. None of its outputs was executed yet.
@@ -122,6 +127,8 @@ pub(crate) struct World {
     asked_anew: AskedAnew,
     pub(crate) disturbances: Disturbances,
     queue: Queue<Scheduled>,
+    /// None if the world runs on one thread.
+    lookahead: Option<Lookahead>,
     /// How often timers have fired without time passing.
     spins: usize,
     /// The labels of the seed machines.
@@ -182,6 +189,7 @@ impl World {
             asked_anew: AskedAnew::default(),
             disturbances: Disturbances::default(),
             queue: Queue::default(),
+            lookahead: None,
             spins: 0,
             seeds: vec!["n0".to_owned()],
             moves: 0,

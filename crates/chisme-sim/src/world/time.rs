@@ -22,19 +22,30 @@ const MAX_HELD: usize = 1 << 20;
 impl World {
     /// Executes all events until `end`, or until the run ends early.
     pub(crate) fn run_to(&mut self, end: Instant) {
-        while self.end().is_none() {
-            let Some((at, event)) = self.queue.pop_until(end) else {
-                self.now = end;
-                return;
-            };
-            self.events += 1;
-            if at != self.now {
-                self.spins = 0;
+        if let Some(mut lookahead) = self.lookahead.take() {
+            lookahead.run_to(end, self);
+            self.lookahead = Some(lookahead);
+        } else {
+            while self.end().is_none()
+                && let Some((at, event)) = self.queue.pop_until(end)
+            {
+                self.step(at, event);
             }
-            self.now = at;
-            self.tell(|observer, world| observer.begins(world, &event));
-            self.execute(event);
         }
+        if self.end().is_none() {
+            self.now = end;
+        }
+    }
+
+    /// Advances the time to the next event, and executes it.
+    pub(super) fn step(&mut self, at: Instant, event: Scheduled) {
+        self.events += 1;
+        if at != self.now {
+            self.spins = 0;
+        }
+        self.now = at;
+        self.tell(|observer, world| observer.begins(world, &event));
+        self.execute(event);
     }
 
     fn execute(&mut self, event: Scheduled) {
@@ -163,12 +174,9 @@ impl World {
         if process.frozen > 0 {
             return;
         }
-        let Some(due) = process.node.poll_timeout().map(|at| host.clock.when(at)) else {
-            return self.set_alarm(index);
-        };
-        if due > now {
+        if !process.has_timer_due(now) {
             // The node no longer needs the timer for which this wake-up was scheduled.
-            return self.set_alarm(index);
+            return self.schedule_wake(index);
         }
         if process.reads() && process.has_older_datagrams() {
             let at = process.busy_until.max(now);
@@ -185,18 +193,23 @@ impl World {
         self.feed(index, Input::Timeout);
     }
 
-    /// Passes one input to a node, executes all its outputs, then schedules its next timer.
+    /// Passes one input to a node, executes all its outputs, then schedules its next timer. The node may have handled
+    /// this input early: see `lookahead`.
     pub(crate) fn feed(&mut self, index: usize, input: Input<'_>) {
-        if self.hosts[index].process.is_none() {
-            return;
+        let Some(process) = &mut self.hosts[index].process else { return };
+        if !std::mem::take(&mut process.has_handled_early) {
+            self.hand_over(index, input);
         }
+        self.tell(|observer, world| observer.handled(world, index));
+        self.drain(index);
+    }
+
+    fn hand_over(&mut self, index: usize, input: Input<'_>) {
         self.tell(|observer, world| observer.input(world, index, &input));
         let host = &mut self.hosts[index];
         if let Some(process) = &mut host.process {
             process.node.handle_input(input, host.clock.local(self.now));
         }
-        self.tell(|observer, world| observer.handled(world, index));
-        self.drain(index);
     }
 
     pub(super) fn drain(&mut self, index: usize) {
@@ -212,13 +225,19 @@ impl World {
         self.tell(|observer, world| observer.drained(world, index, &changed));
     }
 
-    /// Schedules a wake-up for the next timer of a process. An existing earlier wake-up stays in
-    /// the queue: a needless one costs less than removing it.
+    /// Asks a node for its first timer, and schedules a wake-up for it.
     pub(super) fn set_alarm(&mut self, index: usize) {
         let host = &mut self.hosts[index];
         let Some(process) = &mut host.process else { return };
-        let due = process.node.poll_timeout();
-        let Some(at) = due.map(|at| host.clock.when(at).max(self.now)) else { return };
+        process.first_timer = process.node.poll_timeout().map(|at| host.clock.when(at));
+        self.schedule_wake(index);
+    }
+
+    /// An existing earlier wake-up stays in the queue: a needless one costs less than removing it.
+    fn schedule_wake(&mut self, index: usize) {
+        let Some(process) = &mut self.hosts[index].process else { return };
+        let Some(first_timer) = process.first_timer else { return };
+        let at = first_timer.max(self.now);
         if process.wake.is_none_or(|wake| at < wake) {
             process.wake = Some(at);
             self.schedule(at, Scheduled::Wake(index));
