@@ -1,5 +1,6 @@
 //! Runs a scenario once: starts the nodes, injects the faults and judges the result.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use std::sync::Arc;
@@ -324,8 +325,10 @@ impl<'a> Run<'a> {
         }
         let faults_ended = self.cluster.now();
         let liveness = self.scenario.liveness;
-        let has_converged =
-            self.cluster.run_until(liveness, |cluster| views::wrong(&cluster.world).is_none());
+        let laggard = Cell::new(0);
+        let has_converged = self
+            .cluster
+            .run_until(liveness, |cluster| views::wrong_from(&cluster.world, &laggard).is_none());
         if !has_converged {
             if self.is_known_miss(CONVERGED) || self.is_known_miss("converged_within") {
                 return Ok(());

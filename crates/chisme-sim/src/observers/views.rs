@@ -1,5 +1,6 @@
 //! Checks that all views are correct.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use chisme_proto::{NameHash, NodeName, Session};
@@ -93,12 +94,18 @@ fn differences(label: &str, node: &Member, all: &RunningNodes) -> String {
 /// Describes the first wrong view after the faults. Pairs of nodes that a lasting fault separates are
 /// not checked.
 pub(crate) fn wrong(world: &World) -> Option<String> {
+    wrong_from(world, &Cell::new(0))
+}
+
+/// Like [`wrong`], for repeated checks. `laggard` is the last machine that lacked a record. The search begins there, because
+/// reading the right views again and again would take longer than the simulation.
+pub(crate) fn wrong_from(world: &World, laggard: &Cell<usize>) -> Option<String> {
     if !world.disturbances.continue_after(world.now) {
         if !have_right_sizes(world) {
             return incomplete(world);
         }
         // Comparing all members of all views takes longest, so it comes last.
-        return unknown_record(world).or_else(|| incomplete(world));
+        return unknown_record(world, laggard).or_else(|| incomplete(world));
     }
     let running: BTreeSet<&NodeName> = world.running().map(|(host, _)| &host.setup.name).collect();
     (0..world.hosts.len()).find_map(|observer| wrong_at(world, observer, &running))
@@ -106,19 +113,30 @@ pub(crate) fn wrong(world: &World) -> Option<String> {
 
 /// Describes the first node that does not know the current tags and services of another. Only
 /// checked if some node publishes any from its start on.
-fn unknown_record(world: &World) -> Option<String> {
+fn unknown_record(world: &World, laggard: &Cell<usize>) -> Option<String> {
     if world.hosts.iter().all(|host| host.setup.config.record.is_empty()) {
         return None;
     }
+    let mut subjects = Vec::new();
     for (subject, node) in awake(world) {
         let local = node.local();
         let has_none = local.record.is_empty() && subject.setup.config.record.is_empty();
         if has_none && world.hosts.len() > ALL_RECORDS {
             continue;
         }
-        for (observer, other) in awake(world) {
-            let view = other.member(&local.name);
+        subjects.push((subject, local));
+    }
+    let first = laggard.get();
+    for machine in (first..world.hosts.len()).chain(0..first) {
+        let observer = &world.hosts[machine];
+        let Some(process) = &observer.process else { continue };
+        if observer.is_frozen() {
+            continue;
+        }
+        for (subject, local) in &subjects {
+            let view = process.node.member(&local.name);
             if view.is_some_and(|view| view.record != local.record) {
+                laggard.set(machine);
                 return Some(format!(
                     "{} does not know what {} says of itself",
                     observer.label, subject.label
