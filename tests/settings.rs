@@ -164,6 +164,21 @@ fn full_member_table_is_reported_by_status() {
 }
 
 #[test]
+fn member_above_its_limit_warns() {
+    let loopback = Loopback::new();
+    let one = Spec::named("n1").no_seeds().bind(&loopback.at(1)).start_ready();
+    let two = Spec::named("n2").seeds(&[&loopback.at(1)]).bind(&loopback.at(2));
+    let two = two.args(&["--max-members", "1"]).start_ready();
+    two.expect_view(&[&one.name], secs(10));
+    let three = Spec::named("n3").seeds(&[&loopback.at(1)]).bind(&loopback.at(3)).start_ready();
+    two.expect_view(&[&one.name, &three.name], secs(10));
+    two.expect_log(&["max_members"], secs(5));
+    until("the member is counted", secs(10), || two.counter("members_over_limit") == 1);
+    let status = two.run(&["status"]).expect_success();
+    assert!(status.contains("--max-members"), "{status}");
+}
+
+#[test]
 fn status_shows_whether_a_seed_has_answered() {
     let loopback = Loopback::new();
     let one = Spec::named("n1").seeds(&[&loopback.at(2)]).bind(&loopback.at(1)).start_ready();

@@ -20,8 +20,10 @@ const LASTS: Duration = Duration::from_secs(3);
 /// How long high churn may last before this node slows down. Hundreds of nodes that start together need less time.
 const SLOWS_DOWN_AFTER: Duration = Duration::from_secs(5);
 
-/// If a timer fires so late, the host counts as overloaded for so long.
+/// A timer that fires at least this late shows that the host is overloaded.
 const LATE: Duration = Duration::from_millis(50);
+
+/// How long the host then counts as overloaded.
 const OVERLOADED_FOR: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]

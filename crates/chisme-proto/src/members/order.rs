@@ -127,7 +127,7 @@ impl Order {
     }
 }
 
-/// Counts the rows with a lower prefix. A list is short and seldom in the cache, so a binary search would wait longer for memory.
+/// Counts the rows with a lower prefix. A list takes about three cache lines. A binary search would wait for one after another.
 fn rows_below(rows: &[Row], prefix: u32) -> usize {
     rows.iter().filter(|row| row.prefix < prefix).count()
 }

@@ -52,9 +52,7 @@ impl Helper {
         let run = run.to_owned();
         thread::spawn(move || {
             let _logs = tracing::dispatcher::set_default(&subscriber);
-            if let Err(cause) = panics::catch(&run, || handle_all(&to_handle, &handled)) {
-                _ = handled.send(Err(cause));
-            }
+            work(&run, &to_handle, &handled);
         });
         Self { loans, returns, lent: 0 }
     }
@@ -93,6 +91,13 @@ impl Helper {
             Err(Cause::Node(what)) => panics::node(|| panic!("{what}")),
             Err(Cause::Other(what)) => panic!("{what}"),
         }
+    }
+}
+
+/// Handles all loans. After a panic, reports its cause instead of the node.
+fn work(run: &str, loans: &Receiver<Loan>, handled: &Sender<Result<Loan, Cause>>) {
+    if let Err(cause) = panics::catch(run, || handle_all(loans, handled)) {
+        _ = handled.send(Err(cause));
     }
 }
 

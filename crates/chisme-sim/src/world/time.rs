@@ -309,6 +309,7 @@ impl World {
         if self.topology.is_some() {
             // A question leaves from a socket of its own.
             let port = if asked.is_some() { self.asked_anew.next_port() } else { DEFAULT_PORT };
+            // The route replaces the source address.
             return self.transmit_routed(index, port, Datagram { from: to, to, bytes }, asked);
         }
         let Some(from) = self.hosts[index].source_for(to) else { return };
