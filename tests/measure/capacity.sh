@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Prints the capacity guide of the agent as Markdown: clusters of 3 to 10,000 members in the simulator, and a real
-# agent among them. capacity.sh [MEMBERS...] >crates/chisme-cli/CAPACITY.md; 2.5 hours and 13 GB, or 5 minutes without 10000. Needs root,
+# agent among them. capacity.sh [MEMBERS...] >crates/chisme-cli/CAPACITY.md; 1.5 hours and 15 GB, or 5 minutes up to 512. Needs root,
 # unshare, ip, nft, GNU time and python3. KEEP=FOLDER: keeps the results of the simulator there, and does not repeat them the next time.
 . "$(dirname "$0")/lib.sh"
 simulator
