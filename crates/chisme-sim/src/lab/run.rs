@@ -127,7 +127,7 @@ pub(super) fn observed(seed: u64) -> Cluster {
 /// How long messages may take after the faults.
 const DELIVERED_WITHIN: Duration = secs(15);
 
-/// What all nodes have sent so far, and how long they have run together.
+/// The traffic of all nodes so far, and how long they have run together.
 #[derive(Default)]
 struct Load {
     node_seconds: f64,
@@ -135,7 +135,7 @@ struct Load {
     bytes: u64,
 }
 
-/// What a node sends per second, on average.
+/// The average traffic of one node in a second.
 struct Rate {
     datagrams: f64,
     bytes: f64,

@@ -115,7 +115,7 @@ impl Sweep {
     }
 }
 
-/// What all threads of a sweep have done so far.
+/// The finished runs of all threads of a sweep.
 struct Collected<P> {
     /// By the number of the run.
     outcomes: BTreeMap<usize, Outcome>,

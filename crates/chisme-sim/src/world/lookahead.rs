@@ -2,7 +2,7 @@
 //!
 //! A machine affects another one only through the network, which takes at least the lowest latency. So within that time from now,
 //! the *window*, the first event of each machine is certain: no other input can come before it (conservative lookahead; Chandy and
-//! Misra, "Distributed simulation", 1979). The world lends the node of such an event to the `helper`, where it handles the input early.
+//! Misra, "Distributed simulation", 1979). The world lends the node of such an event to the `second_thread`, where it handles the input early.
 //!
 //! The outputs stay in the node. The world still executes every event and every output in the order of the queue. So it does not
 //! matter which nodes are lent, and that may depend on the speed of the threads. Only a panic or a logged error of a lent node comes
@@ -13,23 +13,23 @@ use std::time::Duration;
 
 use chisme_proto::Instant;
 
-use super::helper::{Helper, Loan, OwnedInput};
 use super::network::NOBODY;
+use super::second_thread::{Loan, OwnedInput, SecondThread};
 use super::{Member, Scheduled, World};
 
 /// If fewer events come before an event, its node is not lent: the world would soon wait for it.
 const FEWEST_BEFORE: usize = 4;
 
-/// While the helper handles one input, the world executes up to so many events. Many of them need no work of a node.
+/// While the second thread handles one input, the world executes up to so many events. Many of them need no work of a node.
 const EVENTS_PER_LOAN: usize = 3;
 
 pub(super) struct Lookahead {
-    helper: Helper,
+    second_thread: SecondThread,
     /// The events of the window, in the order of the queue. They have left the queue.
     window: VecDeque<Upcoming>,
     /// By machine, the number of its events in the window.
     in_window: Vec<u32>,
-    /// How many inputs the helper has got so far.
+    /// How many inputs the second thread has got so far.
     loans: u64,
 }
 
@@ -44,9 +44,13 @@ struct Upcoming {
 impl World {
     /// From now on, a second thread handles some inputs. If a node panics there, the message names the run.
     pub(crate) fn use_second_thread(&mut self, run: &str) {
-        let helper = Helper::start(run);
-        self.lookahead =
-            Some(Lookahead { helper, window: VecDeque::new(), in_window: Vec::new(), loans: 0 });
+        let second_thread = SecondThread::start(run);
+        self.lookahead = Some(Lookahead {
+            second_thread,
+            window: VecDeque::new(),
+            in_window: Vec::new(),
+            loans: 0,
+        });
     }
 
     /// Returns how many inputs the second thread has handled.
@@ -63,7 +67,7 @@ impl Lookahead {
         self.in_window.resize(world.hosts.len(), 0);
         let length = world.network.lowest_latency();
         while world.end().is_none() {
-            while let Some(loan) = self.helper.take_finished() {
+            while let Some(loan) = self.second_thread.take_finished() {
                 world.take_back(loan);
             }
             self.fill_window(length, end, world);
@@ -76,7 +80,7 @@ impl Lookahead {
             }
             world.step(next.at, next.event);
         }
-        while let Some(loan) = self.helper.wait() {
+        while let Some(loan) = self.second_thread.wait() {
             world.take_back(loan);
         }
     }
@@ -102,7 +106,7 @@ impl Lookahead {
             if self.should_lend(machine, earlier_events)
                 && let Some(loan) = world.lend(machine, at, &event)
             {
-                self.helper.lend(loan);
+                self.second_thread.lend(loan);
                 self.loans += 1;
                 is_lent = true;
             }
@@ -111,19 +115,20 @@ impl Lookahead {
         self.window.insert(earlier_events, Upcoming { at, event, machine, is_lent });
     }
 
-    /// Returns whether the helper should handle an event that has so many others before it.
+    /// Returns whether the second thread should handle an event that has so many others before it.
     fn should_lend(&self, machine: usize, earlier_events: usize) -> bool {
         if self.in_window[machine] > 0 {
             // The earlier event may change what this one does.
             return false;
         }
-        // The helper should be done before the world gets to the event.
-        earlier_events >= FEWEST_BEFORE && self.helper.lent() < earlier_events / EVENTS_PER_LOAN
+        // The second thread should be done before the world gets to the event.
+        earlier_events >= FEWEST_BEFORE
+            && self.second_thread.lent() < earlier_events / EVENTS_PER_LOAN
     }
 
     fn wait_for(&mut self, machine: usize, world: &mut World) {
         while world.is_lent(machine) {
-            let loan = self.helper.wait().expect("the node of this machine is lent");
+            let loan = self.second_thread.wait().expect("the node of this machine is lent");
             world.take_back(loan);
         }
     }

@@ -9,7 +9,7 @@
 //!   records which machines do not work as usual.
 //! - `host` is a machine with its `clock` and its process. The process runs a `member`: a production node or the
 //!   `baseline`. Its `process_log` contains what it has reported, and `view` the members in it.
-//! - `lookahead` finds inputs that nodes can handle early, on the thread of the `helper`.
+//! - `lookahead` finds inputs that nodes can handle early, on the `second_thread`.
 //! - `dissect` classifies datagrams, `hash` contains fast hashes, and `panics` attributes panics to nodes.
 
 mod acquaint;
@@ -20,7 +20,6 @@ mod disturbance;
 mod dns;
 mod event;
 mod hash;
-mod helper;
 mod host;
 mod kernels;
 mod lifelines;
@@ -32,6 +31,7 @@ pub(crate) mod panics;
 mod process_log;
 mod queue;
 mod routes;
+mod second_thread;
 #[cfg(test)]
 pub(crate) mod tests;
 mod time;

@@ -12,7 +12,7 @@ use super::{Datagram, Member};
 /// How often a thread looks for the next item before it sleeps. Waking it takes as long as several inputs.
 const LOOKS_BEFORE_SLEEP: usize = 200;
 
-/// A node that is lent to the helper for one input.
+/// A node that is lent to the second thread for one input.
 pub(super) struct Loan {
     pub(super) machine: usize,
     pub(super) node: Member,
@@ -37,13 +37,13 @@ impl OwnedInput {
 }
 
 /// The second thread. It returns the nodes in the order in which it got them, and ends when this value is dropped.
-pub(super) struct Helper {
+pub(super) struct SecondThread {
     loans: Sender<Loan>,
     returns: Receiver<Result<Loan, Cause>>,
     lent: usize,
 }
 
-impl Helper {
+impl SecondThread {
     /// Starts the thread. Its nodes log to the subscriber of the calling thread. A panic names the run.
     pub(super) fn start(run: &str) -> Self {
         let (loans, to_handle) = mpsc::channel();
