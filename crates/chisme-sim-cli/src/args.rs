@@ -196,7 +196,7 @@ pub(crate) struct SwarmArgs {
 }
 
 fn time(text: &str) -> Result<Duration, String> {
-    humantime::parse_duration(text)
+    chisme_view::form::parse_duration(text)
         .map_err(|error| format!("{error}; a time looks like 10m or 1h 30m"))
 }
 

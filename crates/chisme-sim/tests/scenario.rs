@@ -327,7 +327,7 @@ fn out_of_range_numbers_are_rejected() {
     for (place, with, names) in [
         (
             cut,
-            "again = { times = 1, pause = '500000000000y' }\ncrash = 'half'",
+            "again = { times = 1, pause = '9999999999y' }\ncrash = 'half'",
             ["line 12", "30days"],
         ),
         (
@@ -368,7 +368,7 @@ fn out_of_range_numbers_are_rejected() {
         ("source", "seeds = [1, 2]\nsource", ["line 4", "\"1..50\""]),
         ("source", "seeds = '0..18446744073709551615'\nsource", ["line 4", "1000000"]),
         ("[nodes]", "[config]\nprobe_period = '0s'\n[nodes]", ["line 6, config", "probe_period"]),
-        ("[nodes]", "[config]\nprobe_period = '100000000000y'\n[nodes]", ["line 7", "30days"]),
+        ("[nodes]", "[config]\nprobe_period = '9999999999y'\n[nodes]", ["line 7", "30days"]),
         (
             "[nodes]",
             "[expect]\nbytes_at_rest = nan\n[nodes]",

@@ -3,6 +3,8 @@
 //! [`Snapshot`](crate::Snapshot), [`Member`](crate::Member) and [`Instance`](crate::Instance) are serialised in these
 //! forms. Later versions may add fields.
 
+mod duration;
+
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -11,6 +13,8 @@ use std::time::{Duration, SystemTime};
 use chisme_proto::{Endpoints, MemberState, NodeName, Record, RecordError, Session};
 use serde::{Deserialize, Serialize};
 
+#[doc(hidden)]
+pub use self::duration::{DurationError, parse_duration};
 use crate::RoundTrips;
 
 /// A member.
