@@ -206,30 +206,12 @@ fn consul_client_waits_for_changes() {
     assert!(started.elapsed() >= Duration::from_millis(500));
     assert_eq!((index(&same), &same.body), (index(&first), &first.body));
 
-    let requests: Vec<_> = (0..33)
-        .map(|_| {
-            let (api, path) = (api.clone(), wait("20s"));
-            thread::spawn(move || api.get(&path))
-        })
-        .collect();
-    until("one of them may not wait", secs(10), || requests.iter().any(|one| one.is_finished()));
-    assert_eq!(api.get(path).status, 200, "requests that do not wait are answered");
-    assert_eq!(requests.iter().filter(|one| one.is_finished()).count(), 1);
-    let changed = Instant::now();
+    let changed = thread::spawn({
+        let (api, path) = (api.clone(), wait("20s"));
+        move || api.get(&path)
+    });
     agents[0].run(&["services", "drain", "web"]).expect_success();
-    let mut refused = 0;
-    for request in requests {
-        let answer = request.join().expect("no panic");
-        if answer.status == 503 {
-            assert!(answer.body.contains("32 requests wait"), "{answer:?}");
-            refused += 1;
-        } else {
-            assert_eq!(rows(&answer), 0, "{answer:?}");
-            assert_ne!(index(&answer), index(&first));
-        }
-    }
-    assert_eq!(refused, 1);
-    let after = changed.elapsed();
-    assert!(after < secs(5), "{after:?}");
-    println!("32 clients know of a change after {after:?}");
+    let changed = changed.join().expect("no panic");
+    assert_eq!(rows(&changed), 0, "{changed:?}");
+    assert_ne!(index(&changed), index(&first));
 }

@@ -325,5 +325,5 @@ fn cookie_reaches_neither_health_checks_nor_errors() {
 #[test]
 fn longest_timeout_is_no_fault() {
     let agent = Spec::named("n1").no_seeds().bind("127.0.0.1:0").start_ready();
-    agent.run(&["wait", "--members", "1", "--timeout", "500000000000y"]).expect_success();
+    agent.run(&["wait", "--members", "1", "--timeout", "9999999999y"]).expect_success();
 }

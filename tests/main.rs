@@ -20,6 +20,7 @@ mod examples;
 mod failure;
 mod form;
 mod guide;
+mod hostile_clients;
 mod interop;
 mod keys;
 mod messages;

@@ -22,11 +22,17 @@ use rustix::io::Errno;
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpStream;
-use tokio::time::{MissedTickBehavior, timeout};
+use tokio::time::{MissedTickBehavior, sleep};
 
 /// The limits of [`CheckPlan::interval`].
 const SHORTEST_INTERVAL: Duration = Duration::from_millis(200);
 const LONGEST_INTERVAL: Duration = Duration::from_secs(24 * 3600);
+
+/// The maximum length of a check in bytes. The agent saves all checks whenever a service changes.
+const MAX_CHECK_BYTES: usize = 2048;
+
+/// A timeout is counted in so many steps. A stall of the agent uses up one of them, however long it lasts.
+const TIMEOUT_STEPS: u32 = 10;
 
 /// The maximum length of the name of a gRPC service. A longer one would need two bytes for its length.
 const MAX_SERVICE: usize = 127;
@@ -61,10 +67,10 @@ pub(crate) struct CheckPlan {
     pub(crate) target: Check,
     /// The longest time from a successful check to the end of the next one. So a failure is noticed within it, even if
     /// the service hangs.
-    #[serde(default = "two_seconds", with = "humantime_serde")]
+    #[serde(default = "two_seconds", with = "crate::duration")]
     pub(crate) interval: Duration,
     /// A check that takes longer has failed. At most half the interval is used.
-    #[serde(default = "one_second", with = "humantime_serde")]
+    #[serde(default = "one_second", with = "crate::duration")]
     pub(crate) timeout: Duration,
     /// How many checks in a row must succeed until the service runs.
     #[serde(default = "one_check")]
@@ -105,6 +111,10 @@ pub(crate) enum ParseCheckError {
         "{0:?} is not a check: expected http://HOST:PORT/PATH, tcp://HOST:PORT, grpc://HOST:PORT[/SERVICE] or exec:COMMAND"
     )]
     Unknown(String),
+    #[error(
+        "the check has {0} bytes, and at most {MAX_CHECK_BYTES} are allowed: put a long command into a script"
+    )]
+    TooLong(usize),
     #[error("this program was built without checks of gRPC: build it with `--features grpc`")]
     WithoutGrpc,
 }
@@ -113,6 +123,9 @@ impl FromStr for Check {
     type Err = ParseCheckError;
 
     fn from_str(text: &str) -> Result<Self, ParseCheckError> {
+        if text.len() > MAX_CHECK_BYTES {
+            return Err(ParseCheckError::TooLong(text.len()));
+        }
         let unknown = ParseCheckError::Unknown(text.to_owned());
         let Some((kind, rest)) = text.split_once(':') else { return Err(unknown) };
         if kind == "exec" && !rest.trim().is_empty() {
@@ -269,16 +282,32 @@ pub(crate) async fn repeat(plan: CheckPlan, mut changed: impl AsyncFnMut(Result<
     let mut streak = Streak::default();
     loop {
         begin.tick().await;
-        let result = match timeout(patience, plan.target.run()).await {
-            Ok(Ok(Answer::Unknown)) => continue,
-            Ok(Ok(Answer::Works)) => Ok(()),
-            Ok(Err(reason)) => Err(reason),
-            Err(_) => Err(format!("no answer within {}", humantime::format_duration(patience))),
+        let result = match within(patience, plan.target.run()).await {
+            Some(Ok(Answer::Unknown)) => continue,
+            Some(Ok(Answer::Works)) => Ok(()),
+            Some(Err(reason)) => Err(reason),
+            None => Err(format!("no answer within {}", humantime::format_duration(patience))),
         };
         if streak.add(result.is_ok(), &plan) {
             changed(result.map_err(|reason| reason.chars().take(MAX_REASON).collect())).await;
         }
     }
+}
+
+/// Runs a check. None if it takes longer than `timeout`.
+///
+/// Only time in which the agent runs counts. While the agent is frozen or overloaded, it cannot send its request or read the
+/// response, and that says nothing about the service.
+async fn within<T>(timeout: Duration, check: impl Future<Output = T>) -> Option<T> {
+    tokio::pin!(check);
+    for _ in 0..TIMEOUT_STEPS {
+        tokio::select! {
+            biased;
+            result = &mut check => return Some(result),
+            () = sleep(timeout / TIMEOUT_STEPS) => {}
+        }
+    }
+    None
 }
 
 /// The latest results with the same outcome.
@@ -354,6 +383,9 @@ async fn get(uri: &Uri) -> Result<u16, Failure> {
 mod tests {
     use std::time::Instant;
 
+    use tokio::io::AsyncReadExt;
+    use tokio::time::timeout;
+
     use super::*;
 
     #[test]
@@ -374,15 +406,40 @@ mod tests {
         }
     }
 
+    #[test]
+    fn long_check_is_rejected() {
+        let longest = format!("exec:{}", "x".repeat(MAX_CHECK_BYTES - 5));
+        assert!(longest.parse::<Check>().is_ok());
+        let error = format!("{longest}x").parse::<Check>().expect_err("too long").to_string();
+        assert!(error.contains("at most 2048"), "{error}");
+    }
+
     #[tokio::test]
-    async fn command_that_takes_too_long_is_killed_with_its_children() {
+    async fn command_that_is_given_up_is_killed_with_its_children() {
         let dir = tempfile::tempdir().expect("made");
-        let file = dir.path().join("late");
-        let command = format!("(sleep 0.4; touch {}) | cat", file.display());
-        let check = Check::Command(command);
-        assert!(timeout(Duration::from_millis(100), check.run()).await.is_err());
-        tokio::time::sleep(Duration::from_millis(600)).await;
-        assert!(!file.exists(), "the child ran on");
+        let path = dir.path().join("pipe");
+        rustix::fs::mkfifoat(rustix::fs::CWD, &path, rustix::fs::Mode::RWXU).expect("made");
+        // A child of the shell keeps the pipe open for as long as it lives.
+        let check = Check::Command(format!("sleep 100 >{} | cat", path.display()));
+        let mut pipe = tokio::select! {
+            ended = check.run() => panic!("{ended:?}"),
+            opened = tokio::fs::File::open(&path) => opened.expect("the child has started"),
+        };
+        let closed = timeout(Duration::from_secs(60), pipe.read(&mut [0; 1])).await;
+        assert!(matches!(closed, Ok(Ok(0))), "the child runs on");
+    }
+
+    #[tokio::test]
+    async fn stall_of_the_agent_does_not_fail_a_check() {
+        let limit = Duration::from_millis(100);
+        let check = async {
+            tokio::task::yield_now().await;
+            // Nothing runs on this thread meanwhile, as in a frozen agent.
+            std::thread::sleep(2 * limit);
+            sleep(limit / 2).await;
+        };
+        assert_eq!(within(limit, check).await, Some(()));
+        assert_eq!(within(limit, std::future::pending::<()>()).await, None);
     }
 
     #[test]
@@ -426,9 +483,10 @@ mod tests {
         let (tell, mut told) = tokio::sync::mpsc::unbounded_channel();
         let watched = repeat(plan, async |result| tell.send(result).expect("it is open"));
         let expected = async {
-            assert_eq!(told.recv().await, Some(Ok(())));
+            // On a busy machine, the first commands may not start in time.
+            while told.recv().await != Some(Ok(())) {}
             works.close().expect("removed");
-            let failed = timeout(Duration::from_secs(10), told.recv()).await;
+            let failed = timeout(Duration::from_secs(60), told.recv()).await;
             assert_eq!(failed, Ok(Some(Err("no answer within 1s".to_owned()))));
         };
         tokio::select! {

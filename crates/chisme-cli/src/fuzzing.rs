@@ -1,38 +1,52 @@
 //! An agent and a DNS server in this process, for the fuzz targets `api` and `dns`.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use axum::Router;
 use chisme::seed::ResolverSettings;
 use chisme::{Cluster, Cookie};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
 
 use crate::agent::messages::RecentMessages;
 use crate::agent::metrics::Metrics;
-use crate::agent::notices::Notices;
 use crate::agent::saved::Store;
 use crate::agent::services::Services;
-use crate::agent::state::{AgentState, Origins};
+use crate::agent::state::AgentState;
 use crate::agent::timeline::Timeline;
-use crate::api::routes::{Access, router};
-use crate::api::server::serve_one;
+use crate::api::routes::{self, Access, router};
+use crate::api::server::{MAX_CONNECTIONS, serve_connection};
 pub use crate::dns::fuzzing::NameServer;
+use crate::listener::{Clients, Source};
 
-/// How long one answer may take. Then the client closes the connection.
-const PATIENCE: Duration = Duration::from_millis(5);
+/// The OpenAPI description of the HTTP API.
+pub const OPENAPI: &str = routes::OPENAPI;
 
-/// Words of requests that this agent does not get: they end the node, or make it connect to other hosts. JSON can hide them
-/// behind a `\u`.
-const FORBIDDEN: [&[u8]; 3] = [b"leave", b"check", b"\\u"];
+/// How long the rest of a response is read. Streams of events have no end.
+const BODY_TIMEOUT: Duration = Duration::from_millis(2);
 
-/// A running agent that cannot send beyond this host.
-#[derive(Debug)]
+/// Returns all paths of the router, with parameters in braces.
+pub fn paths() -> Vec<String> {
+    routes::paths()
+}
+
+/// Where a request arrives.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Socket {
+    /// The control socket, which allows everything.
+    Control,
+    /// `--http` on loopback, with `--http-write true`.
+    Http,
+}
+
+/// A running agent whose node cannot send beyond this host.
 pub struct Agent {
     runtime: Runtime,
-    api: Router,
+    clients: Clients,
+    state: Arc<AgentState>,
+    control: axum::Router,
+    http: axum::Router,
 }
 
 impl Agent {
@@ -43,50 +57,73 @@ impl Agent {
     pub fn start() -> Self {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.expect("a runtime");
-        let api = runtime.block_on(async {
-            let loopback = "127.0.0.1:0".parse().expect("an address");
-            let nameserver = "127.0.0.1:9".parse().expect("an address");
-            let cluster = Cluster::builder("n1@fuzz")
-                .cookie(Cookie::random())
-                .bind(loopback)
-                .allow("127.0.0.0/8".parse().expect("a network"))
-                .resolver(ResolverSettings::with_nameservers(vec![nameserver]))
-                .start()
-                .await
-                .expect("valid settings");
-            let agent = AgentState {
-                metrics: Metrics::default(),
-                services: Services::new(cluster.clone(), Store::default()),
-                timeline: Timeline::new(&cluster),
-                messages: RecentMessages::follow(&cluster),
-                cluster,
-                cluster_name: "default".to_owned(),
-                started: Instant::now(),
-                notices: Mutex::new(Notices::default()),
-                origins: Mutex::new(Origins::default()),
-                cookie_file: Arc::default(),
-            };
-            router(Arc::new(agent), Access::Network { may_write: true, is_local: true })
-        });
-        Self { runtime, api }
+        let clients = Clients::new("fuzz", MAX_CONNECTIONS).expect("a thread");
+        let state = runtime.block_on(start_node());
+        let (control, http) = routers(&state);
+        Self { runtime, clients, state, control, http }
     }
 
-    /// Sends the bytes of a request, and reads the answer.
-    pub fn request(&self, bytes: &[u8]) {
-        for word in FORBIDDEN {
-            if bytes.windows(word.len()).any(|part| part.eq_ignore_ascii_case(word)) {
-                return;
-            }
+    /// Sends the bytes of a request, and returns the status of the response. None if there is none within `limit`.
+    ///
+    /// The caller must keep health checks from running commands and from reaching other hosts.
+    pub fn request(&mut self, socket: Socket, bytes: &[u8], limit: Duration) -> Option<u16> {
+        if !self.state.cluster.is_ready(Duration::ZERO) {
+            // An earlier request has made the node leave.
+            self.state = self.runtime.block_on(start_node());
+            (self.control, self.http) = routers(&self.state);
         }
-        self.runtime.block_on(async {
-            let (mut client, server) = tokio::io::duplex(64 * 1024);
-            let served = serve_one(server, PATIENCE, self.api.clone());
-            let talk = async {
-                let _ = client.write_all(bytes).await;
-                // An agent drops the requests of clients that have closed the connection.
-                let _ = client.read_to_end(&mut Vec::new()).await;
-            };
-            let _ = timeout(PATIENCE, async { tokio::join!(served, talk) }).await;
-        });
+        let router = match socket {
+            Socket::Control => self.control.clone(),
+            Socket::Http => self.http.clone(),
+        };
+        let (client, _evicted) = self.clients.admit(Source::Local);
+        let (ours, theirs) = tokio::io::duplex(64 * 1024);
+        let served = self.runtime.spawn(serve_connection(theirs, client, router));
+        let status = self.runtime.block_on(exchange(ours, bytes, limit));
+        served.abort();
+        status
     }
+}
+
+async fn start_node() -> Arc<AgentState> {
+    let loopback = "127.0.0.1:0".parse().expect("an address");
+    let nameserver = "127.0.0.1:9".parse().expect("an address");
+    let cluster = Cluster::builder("n1@fuzz")
+        .cookie(Cookie::random())
+        .bind(loopback)
+        .allow("127.0.0.0/8".parse().expect("a network"))
+        .resolver(ResolverSettings::with_nameservers(vec![nameserver]))
+        .start()
+        .await
+        .expect("valid settings");
+    Arc::new(AgentState {
+        metrics: Metrics::default(),
+        services: Services::new(cluster.clone(), Store::default()),
+        timeline: Timeline::new(&cluster),
+        messages: RecentMessages::follow(&cluster),
+        cluster,
+        cluster_name: "default".to_owned(),
+        started: Instant::now(),
+        notices: Default::default(),
+        origins: Default::default(),
+        cookie_file: Arc::default(),
+    })
+}
+
+fn routers(state: &Arc<AgentState>) -> (axum::Router, axum::Router) {
+    let network = Access::Network { may_write: true, is_local: true };
+    (router(Arc::clone(state), Access::Owner), router(Arc::clone(state), network))
+}
+
+async fn exchange(mut stream: DuplexStream, request: &[u8], limit: Duration) -> Option<u16> {
+    let mut start = *b"HTTP/1.1 000";
+    let sent = async {
+        // The agent may respond before it has read everything.
+        _ = stream.write_all(request).await;
+        stream.read_exact(&mut start).await
+    };
+    timeout(limit, sent).await.ok()?.ok()?;
+    _ = timeout(BODY_TIMEOUT, stream.read_to_end(&mut Vec::new())).await;
+    let (_, status) = std::str::from_utf8(&start).ok()?.split_once(' ')?;
+    status.parse().ok()
 }

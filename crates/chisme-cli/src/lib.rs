@@ -4,11 +4,10 @@
 //! `args` defines the command line, with all settings of the agent. `settings` and `config_file` read and check them, with the
 //! help of `cookie`, `names` and `host_addresses`. `agent` runs a node with them. `runtime` is the directory where commands
 //! find the agents, and `api` the HTTP API between them. `discovery` adds what Prometheus and Traefik ask, and `dns` answers questions by DNS. `check` tells whether a service works. `commands` has the client
-//! commands. `abort` ends the process after a panic, `init` does the duties of process 1 in a container, `interrupt` waits for
+//! commands. `listener` shares a socket fairly between its clients, `panics` decides what a panic costs, `init` does the duties of process 1 in a container, `interrupt` waits for
 //! signals that end a command, and `guard` stands
 //! between `chisme run` and its program. The cluster protocol is in the library `chisme`.
 
-mod abort;
 mod agent;
 mod api;
 mod args;
@@ -19,6 +18,7 @@ mod cookie;
 mod demo;
 mod discovery;
 mod dns;
+mod duration;
 #[doc(hidden)]
 pub mod fuzzing;
 mod guard;
@@ -27,8 +27,10 @@ mod host_addresses;
 mod init;
 mod interrupt;
 mod lines;
+mod listener;
 mod logs;
 mod names;
+mod panics;
 mod runtime;
 mod settings;
 mod style;

@@ -1,5 +1,7 @@
 //! A member of a cluster that hears what a fuzzer invents. The datagrams are written from PROTOCOL.md alone.
 
+pub mod api;
+
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;

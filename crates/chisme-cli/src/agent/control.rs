@@ -6,14 +6,13 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use axum::Router;
 use tokio::net::UnixListener;
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::reload::CookieFile;
 use super::services::Services;
-use crate::api::server;
+use crate::api::server::Server;
 use crate::runtime::{Claim, NodeFile, RuntimeDir};
 
 /// How often the agent looks whether its socket is there.
@@ -34,11 +33,11 @@ impl Control {
     pub(super) async fn serve(
         mut self,
         mut listener: UnixListener,
-        api: Router,
+        api: Server,
         stop: watch::Receiver<bool>,
     ) {
         loop {
-            let served = server::serve(listener, |_| None, api.clone(), stop.clone());
+            let served = api.clone().serve(listener, stop.clone());
             listener = tokio::select! {
                 () = served => return,
                 new_listener = self.replaced() => new_listener,

@@ -22,7 +22,7 @@ mod view;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::process::ExitCode;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant, SystemTime};
@@ -33,6 +33,7 @@ use chisme::seed::ResolverSettings;
 use chisme::{Builder, Cluster, Cookie, Events, NodeName, Record, StartError};
 use chisme_terminal::{Table, complain, out, stdout_has_colours, with_causes};
 use tokio::net::{TcpListener, UnixListener};
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -48,13 +49,14 @@ use self::signals::{SignalRequest, Signals};
 use self::state::{AgentState, Origins};
 use self::timeline::Timeline;
 use crate::api::routes::{Access, router};
-use crate::api::server;
+use crate::api::server::{self, Server};
 use crate::api::wire::EventLine;
 use crate::args::{self, EventFormat};
 use crate::cookie;
 use crate::dns;
 use crate::host_addresses::{HostAddress, bind_error};
 use crate::lines::Lines;
+use crate::listener::{self, descriptors};
 use crate::logs;
 use crate::runtime::{NodeFile, RuntimeDir};
 use crate::settings::Settings;
@@ -71,7 +73,8 @@ const LAST_EVENTS_PATIENCE: Duration = Duration::from_millis(200);
 /// Checks the settings that belong to this command line, then runs a node until it stops. If a setting is invalid, nothing
 /// starts.
 pub(crate) fn run(words: &[OsString]) -> anyhow::Result<ExitCode> {
-    crate::abort::on_panic();
+    crate::panics::install_hook();
+    descriptors::raise_limit();
     crate::demo::die_with_the_demo();
     hide_memory();
     let settings = Settings::load(words)?;
@@ -126,22 +129,32 @@ pub(crate) fn hide_memory() {
     }
 }
 
-/// Returns the address that counts for the limit of connections.
-fn ip_of(client: &SocketAddr) -> Option<IpAddr> {
-    Some(client.ip().to_canonical())
+/// The socket of `--http`, and the thread that it belongs to.
+struct Http {
+    listener: TcpListener,
+    runtime: Handle,
 }
 
 /// Opens the address of the API, if the user wants one.
-async fn bind_http(settings: &Settings) -> anyhow::Result<Option<TcpListener>> {
+fn bind_http(settings: &Settings) -> anyhow::Result<Option<Http>> {
     let Some(addr) = settings.args.http else { return Ok(None) };
-    let mut bound = TcpListener::bind(addr).await;
+    let runtime = listener::spawn_runtime("http").context("cannot start a thread")?;
+    let _runtime = runtime.enter();
+    let mut bound = listener::bind(addr);
     if addr.ip() == Ipv6Addr::UNSPECIFIED && bound.as_ref().is_err_and(lacks_ipv6) {
         // These are all addresses of this host.
-        bound = TcpListener::bind((Ipv4Addr::UNSPECIFIED, addr.port())).await;
+        bound = listener::bind((Ipv4Addr::UNSPECIFIED, addr.port()).into());
     }
     let origin = settings.sources.origin("http");
     let listener = bound.map_err(|error| bind_error(addr, &origin, &error))?;
-    Ok(Some(listener))
+    let connections = descriptors::affordable(server::MAX_CONNECTIONS);
+    if connections < server::MAX_CONNECTIONS {
+        let wanted = descriptors::WANTED;
+        tracing::warn!(
+            "the HTTP API can keep only {connections} connections: raise the limit of open files (ulimit -n) to {wanted}"
+        );
+    }
+    Ok(Some(Http { listener, runtime: runtime.clone() }))
 }
 
 fn lacks_ipv6(error: &std::io::Error) -> bool {
@@ -159,7 +172,7 @@ async fn run_node(
     if let Some(warning) = cookie::weakness(&cookies.primary) {
         tracing::warn!("{warning}");
     }
-    let http = bind_http(&settings).await?;
+    let http = bind_http(&settings)?;
     let dns = dns::Server::bind(&settings).await?;
     let runtime_dir = settings.args.runtime_dir.clone();
     let dir = RuntimeDir::open(runtime_dir.as_deref())?;
@@ -222,18 +235,18 @@ async fn run_node(
     // The servers
     let (stop, stopping) = watch::channel(false);
     let mut servers = JoinSet::new();
-    let owner_api = router(Arc::clone(&state), Access::Owner);
+    let owner_api = Server::new("control", router(Arc::clone(&state), Access::Owner))?;
     let cookie_file = Arc::clone(&cookies.file);
     let control = Control { runtime_dir, node, claim, services, cookie_file };
     let control_listener = UnixListener::from_std(control_listener)?;
     servers.spawn(control.serve(control_listener, owner_api, stopping.clone()));
-    if let Some(http) = http {
-        let addr = http.local_addr()?;
+    if let Some(Http { listener, runtime }) = http {
+        let addr = listener.local_addr()?;
         tracing::info!("the HTTP API is at http://{addr}");
         let may_write = settings.args.http_write;
         let access = Access::Network { may_write, is_local: addr.ip().is_loopback() };
-        let api = router(Arc::clone(&state), access);
-        servers.spawn(server::serve(http, ip_of, api, stopping));
+        let api = Server::new("http", router(Arc::clone(&state), access))?;
+        servers.spawn_on(api.serve(listener, stopping), &runtime);
     }
     if let Some(dns) = dns {
         dns.start(state.cluster.clone())?;

@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex as StdMutex, Weak};
 use std::time::{Duration, Instant};
 
 use chisme::{ChangeError, Cluster, RecordEdit, Service, ServiceStatus};
+use tokio::runtime::Handle;
 use tokio::sync::{Mutex, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep_until, timeout_at};
@@ -34,6 +35,8 @@ pub(crate) struct Services {
     /// Those with a lease or a check, by name. The others are only in the record of the node.
     supervised: Mutex<BTreeMap<String, Supervised>>,
     store: StdMutex<Store>,
+    /// Where leases and checks run, whichever thread registers them.
+    runtime: Handle,
 }
 
 /// Why a service is not changed.
@@ -208,9 +211,15 @@ impl Supervised {
 }
 
 impl Services {
-    /// Returns the services of a node. `store` is for the next start of the agent.
+    /// Returns the services of a node. Their leases and checks run on the current runtime. `store` is for the next start of
+    /// the agent.
     pub(crate) fn new(cluster: Cluster, store: Store) -> Arc<Self> {
-        Arc::new(Self { cluster, supervised: Mutex::default(), store: StdMutex::new(store) })
+        Arc::new(Self {
+            cluster,
+            supervised: Mutex::default(),
+            store: StdMutex::new(store),
+            runtime: Handle::current(),
+        })
     }
 
     /// Saves what was set at run time, after a change of the tags.
@@ -238,7 +247,8 @@ impl Services {
         self.save().await;
     }
 
-    /// Registers a service as it was before the agent has restarted. Each program has a new lease to renew.
+    /// Registers a service as it was before the agent has restarted. Each program has a new lease to renew. Does not save:
+    /// the caller does so after the last service.
     pub(crate) async fn restore(
         self: &Arc<Self>,
         name: &str,
@@ -302,7 +312,9 @@ impl Services {
             new.inherit(known);
         }
         new.renew(owner, ttl);
-        Ok(self.supervise(name, new, &mut supervised).await?)
+        self.supervise(name, new, &mut supervised).await?;
+        self.save_with(&supervised);
+        Ok(())
     }
 
     /// Registers a service with a check that is new in the configuration file, or has changed there. A status that a command
@@ -327,7 +339,9 @@ impl Services {
             // It has had no check, and somebody has drained it.
             new.set_status(status);
         }
-        self.supervise(name, new, &mut supervised).await
+        self.supervise(name, new, &mut supervised).await?;
+        self.save_with(&supervised);
+        Ok(())
     }
 
     /// Publishes a service, and starts to look after it. Call [`Supervised::renew`] before if it has a lease.
@@ -341,21 +355,22 @@ impl Services {
         supervised.remove(name);
         if new.offer.ttl.is_some() {
             let expiry = new.expiry.subscribe();
-            new.tasks.spawn(expire(Arc::downgrade(self), name.to_owned(), expiry));
+            new.tasks
+                .spawn_on(expire(Arc::downgrade(self), name.to_owned(), expiry), &self.runtime);
         }
         if let Some(plan) = new.offer.check.clone() {
             let services = Arc::downgrade(self);
             let name = name.to_owned();
-            new.tasks.spawn(check::repeat(plan, async move |result| {
+            let checks = check::repeat(plan, async move |result| {
                 if let Some(services) = services.upgrade() {
                     services.publish_result(&name, result).await;
                 }
-            }));
+            });
+            new.tasks.spawn_on(checks, &self.runtime);
         }
         if !new.tasks.is_empty() {
             supervised.insert(name.to_owned(), new);
         }
-        self.save_with(supervised);
         Ok(())
     }
 

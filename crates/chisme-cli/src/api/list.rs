@@ -1,52 +1,80 @@
-//! Answers with long lists in JSON, of which only a small part is in memory at a time.
+//! Responds with long JSON lists, of which only a small part is in memory at a time.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 
-use axum::body::{Body, Bytes};
+use axum::Extension;
+use axum::body::Body;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
+use chisme::{Instance, Snapshot};
 use serde::Serialize;
-use tokio::sync::OwnedSemaphorePermit;
 
-/// The answer is written in pieces that are a little longer than this.
-const PIECE_BYTES: usize = 16 * 1024;
+use super::schedule::Retained;
 
-/// Answers with a list. Each row is made when the client has read those before it. The answer keeps `permit` until its end.
-pub(crate) fn list<R: Serialize>(
-    rows: impl Iterator<Item = R> + Send + 'static,
-    permit: OwnedSemaphorePermit,
-) -> Response {
-    let pieces = Pieces { rows, is_first: true, has_ended: false, _permit: Some(permit) };
-    let body = Body::from_stream(futures_util::stream::iter(pieces));
-    ([(header::CONTENT_TYPE, "application/json")], body).into_response()
+/// Responds with a list. `row` makes the row for a key when the client has read the rows before it, or leaves it out.
+///
+/// Keys are `Copy`, so that they own no memory that the listener cannot count.
+pub(crate) fn list<K, R>(
+    snapshot: Arc<Snapshot>,
+    mut keys: Vec<K>,
+    row: impl Fn(&Snapshot, K) -> Option<R> + Send + 'static,
+) -> Response
+where
+    K: Copy + Send + 'static,
+    R: Serialize,
+{
+    keys.shrink_to_fit();
+    let retained = Retained::new(&snapshot, size_of_val(keys.as_slice()));
+    let rows = keys.into_iter().filter_map(move |key| row(&snapshot, key));
+    let parts = json_array(rows).map(Ok::<_, Infallible>);
+    let body = Body::from_stream(futures_util::stream::iter(parts));
+    (Extension(retained), [(header::CONTENT_TYPE, "application/json")], body).into_response()
 }
 
-struct Pieces<I> {
-    rows: I,
-    is_first: bool,
-    has_ended: bool,
-    _permit: Option<OwnedSemaphorePermit>,
+/// Returns the text of a JSON array, in parts.
+fn json_array(rows: impl Iterator<Item: Serialize>) -> impl Iterator<Item = Vec<u8>> {
+    let rows = rows.enumerate().map(|(number, row)| {
+        let mut part = if number == 0 { Vec::new() } else { vec![b','] };
+        serde_json::to_writer(&mut part, &row).expect("a row is valid JSON");
+        part
+    });
+    [b"[".to_vec()].into_iter().chain(rows).chain([b"]".to_vec()])
 }
 
-impl<R: Serialize, I: Iterator<Item = R>> Iterator for Pieces<I> {
-    type Item = Result<Bytes, Infallible>;
+/// The position of a service instance in a snapshot.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct InstanceKey {
+    member: u32,
+    service: u32,
+}
 
-    fn next(&mut self) -> Option<Self::Item> {
-        if self.has_ended {
-            return None;
-        }
-        let mut piece = Vec::new();
-        while piece.len() < PIECE_BYTES {
-            let Some(row) = self.rows.next() else {
-                piece.extend_from_slice(if self.is_first { b"[]" } else { b"]" });
-                self.has_ended = true;
-                break;
-            };
-            piece.push(if self.is_first { b'[' } else { b',' });
-            self.is_first = false;
-            serde_json::to_writer(&mut piece, &row).expect("a row is valid JSON");
-        }
-        Some(Ok(piece.into()))
+impl InstanceKey {
+    /// Returns the key for an index into [`Snapshot::members`], and an index into the services of that member.
+    pub(crate) fn new(member: usize, service: usize) -> Self {
+        let member = u32::try_from(member).expect("the member table is limited");
+        let service = u32::try_from(service).expect("a record is limited");
+        Self { member, service }
+    }
+
+    /// Returns the keys of instances, in the same order. Leaves out instances that the snapshot does not have.
+    pub(crate) fn find_all(snapshot: &Snapshot, instances: &[Instance]) -> Vec<Self> {
+        instances.iter().filter_map(|instance| Self::find(snapshot, instance)).collect()
+    }
+
+    fn find(snapshot: &Snapshot, instance: &Instance) -> Option<Self> {
+        let members = snapshot.members();
+        let member = members.binary_search_by(|one| one.name.cmp(&instance.member.name)).ok()?;
+        let mut services = members[member].record.services.keys();
+        let service = services.position(|name| *name == instance.service.name)?;
+        Some(Self::new(member, service))
+    }
+
+    /// Returns the instance. None if the key is from another snapshot.
+    pub(crate) fn instance(self, snapshot: &Snapshot) -> Option<Instance> {
+        let member = snapshot.members().get(self.member as usize)?;
+        let service = member.record.services.values().nth(self.service as usize)?;
+        Some(Instance { member: member.clone(), service: service.clone() })
     }
 }
 
@@ -55,12 +83,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pieces_make_one_list() {
-        for count in [0, 1, 2, 20_000] {
-            let pieces = Pieces { rows: 0..count, is_first: true, has_ended: false, _permit: None };
-            let pieces: Vec<Bytes> = pieces.map(|piece| piece.expect("no error")).collect();
-            assert!(pieces.iter().all(|piece| piece.len() < PIECE_BYTES + 10));
-            let rows: Vec<u32> = serde_json::from_slice(&pieces.concat()).expect("JSON");
+    fn parts_make_one_array() {
+        for count in [0, 1, 2, 20] {
+            let parts: Vec<Vec<u8>> = json_array(0..count).collect();
+            let rows: Vec<u32> = serde_json::from_slice(&parts.concat()).expect("JSON");
             assert_eq!(rows, (0..count).collect::<Vec<_>>());
         }
     }

@@ -1,12 +1,13 @@
 //! The HTTP API of an agent, on the Unix socket of its user and on the address of `--http`.
 //!
 //! `openapi.json` describes it for its users. `wire` has the messages, and `routes` maps each path to a call of the library.
-//! `list` writes long answers in pieces. `server` accepts connections and limits them. `request` has what holds for each
-//! request. The commands use `client`.
+//! `server` serves connections, `request` limits each request, and `schedule` chooses its thread. `list` writes long
+//! responses in parts. The commands use `client`.
 
 pub(crate) mod client;
 pub(crate) mod list;
 pub(crate) mod request;
 pub(crate) mod routes;
+mod schedule;
 pub(crate) mod server;
 pub(crate) mod wire;

@@ -12,7 +12,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use tokio::time::timeout;
 
-use super::server::REQUEST_PATIENCE;
+use super::server::REQUEST_TIMEOUT;
 use super::wire::Problem;
 
 /// The timeout for preparing an answer: a DNS look-up and 16 ports that do not answer.
@@ -37,8 +37,12 @@ pub(crate) fn names_this_host(headers: &HeaderMap) -> bool {
 
 /// Limits the time for receiving the request body and for preparing the answer.
 pub(crate) async fn in_time(request: Request, next: Next) -> Response {
-    let (parts, body) = request.into_parts();
-    let body = match timeout(REQUEST_PATIENCE, to_bytes(body, MAX_BODY_BYTES)).await {
+    let (parts, mut body) = request.into_parts();
+    if parts.method.is_safe() {
+        // No read has a body, and clients without write access must not fill the memory with one.
+        body = Body::empty();
+    }
+    let body = match timeout(REQUEST_TIMEOUT, to_bytes(body, MAX_BODY_BYTES)).await {
         Ok(Ok(bytes)) => bytes,
         Ok(Err(_)) => {
             let error = format!("a request may have {MAX_BODY_BYTES} bytes");

@@ -18,17 +18,20 @@ use axum::{Json, Router};
 use chisme::proto::{MAX_TOPIC_BYTES, PublishError as MessageError};
 use chisme::seed::Seed;
 use chisme::{
-    ChangeError, Cluster, ConnectError, Cookie, Health, KeyError, KeyId, MemberKeys, NodeName,
-    PublishError, RecordEdit, RecordError, Stopped,
+    ChangeError, ConnectError, Cookie, Health, KeyError, KeyId, MemberKeys, NodeName, PublishError,
+    RecordEdit, RecordError, Stopped,
 };
+use rand::seq::SliceRandom;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::sync::Semaphore;
+use tokio::sync::Mutex;
+use tokio::task::JoinSet;
 use tokio::time::timeout;
 use zeroize::Zeroize;
 
-use super::list::list;
+use super::list::{InstanceKey, list};
 use super::request::{in_time, names_this_host, problem};
+use super::schedule::schedule;
 use super::wire::{
     AddedKey, BlockRequest, ConnectAnswer, ConnectRequest, ContactRow, EventsStart, ForgetRequest,
     KeyStep, MemberKeysRow, NewKey, Offer, Owner, PingAnswer, PingRequest, PublishRequest,
@@ -38,15 +41,13 @@ use crate::agent::services::ServiceError;
 use crate::agent::state::AgentState;
 use crate::check::{Check, CheckPlan};
 use crate::discovery;
-
-/// The maximum number of connections that follow events or messages, for each listener. These may stay open for ever.
-const MAX_FOLLOWERS: usize = 32;
-
-/// The maximum number of long lists that are sent at a time. Each holds what it lists in memory, and the next client waits.
-const MAX_LISTS: usize = 8;
+use crate::panics::{self, Panicked};
 
 /// How often a connection that follows events is written to, so that both sides notice when it is gone.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
+
+/// The maximum length of the owner of a lease in bytes. The agent saves each owner for its next start.
+const MAX_OWNER_BYTES: usize = 256;
 
 /// The paths that only the Unix socket has.
 const OWNER_ONLY: [&str; 2] = ["/v1/keys", "/v1/block"];
@@ -55,7 +56,7 @@ const OWNER_ONLY: [&str; 2] = ["/v1/keys", "/v1/block"];
 const READY_ALONE: Duration = Duration::from_secs(10);
 
 /// The description of this API in the format OpenAPI 3.1.
-const OPENAPI: &str = include_str!("openapi.json");
+pub(crate) const OPENAPI: &str = include_str!("openapi.json");
 
 /// A page that shows the agent and its cluster.
 const PAGE: &str = include_str!("page.html");
@@ -83,35 +84,20 @@ pub(crate) enum Access {
 #[derive(Clone)]
 struct Shared {
     agent: Arc<AgentState>,
-    followers: Arc<Semaphore>,
-    /// The places of clients that follow messages.
-    subscribers: Arc<Semaphore>,
-    lists: Arc<Semaphore>,
+    /// Held while the node is asked for its status, so that readers do not fill the node's request queue.
+    reporting: Arc<Mutex<()>>,
     access: Access,
-}
-
-impl Shared {
-    /// Answers with a list. Waits until one more may be sent, before `rows` takes memory for it.
-    async fn list<R: Serialize + Send + 'static>(
-        &self,
-        rows: impl FnOnce(&Cluster) -> Vec<R>,
-    ) -> Response {
-        let permit = Arc::clone(&self.lists).acquire_owned().await.expect("nobody closes it");
-        list(rows(&self.agent.cluster).into_iter(), permit)
-    }
 }
 
 /// Returns the service for a listener.
 pub(crate) fn router(agent: Arc<AgentState>, access: Access) -> Router {
-    let followers = Arc::new(Semaphore::new(MAX_FOLLOWERS));
-    let subscribers = Arc::new(Semaphore::new(MAX_FOLLOWERS));
-    let lists = Arc::new(Semaphore::new(MAX_LISTS));
-    let mut router = discovery::router(Arc::clone(&agent), Arc::clone(&lists));
+    let mut router = discovery::router(Arc::clone(&agent));
     for (path, methods) in routes() {
         router = router.route(path, methods);
     }
     router
         .fallback(async || problem(StatusCode::NOT_FOUND, "no such path: see /openapi.json"))
+        .layer(middleware::from_fn(schedule))
         .layer(middleware::from_fn(in_time))
         .layer(middleware::from_fn(move |request: Request, next: Next| async move {
             match refusal(access, &request) {
@@ -123,7 +109,14 @@ pub(crate) fn router(agent: Arc<AgentState>, access: Access) -> Router {
                 None => next.run(request).await,
             }
         }))
-        .with_state(Shared { agent, followers, subscribers, lists, access })
+        .with_state(Shared { agent, reporting: Arc::default(), access })
+}
+
+/// Returns all paths of the router, with parameters as `openapi.json` writes them.
+pub(crate) fn paths() -> Vec<String> {
+    let own = routes().into_iter().map(|(path, _)| path);
+    let all = own.chain(discovery::routes().into_iter().map(|(path, _)| path));
+    all.map(|path| path.replace("{*", "{")).collect()
 }
 
 fn routes() -> Vec<(&'static str, MethodRouter<Shared>)> {
@@ -265,27 +258,32 @@ async fn health(State(shared): State<Shared>) -> Json<Health> {
     Json(shared.agent.cluster.health())
 }
 
-async fn status(State(shared): State<Shared>) -> Response {
-    or_stopped(shared.agent.report().await)
+async fn status(State(shared): State<Shared>) -> Result<Response, Panicked> {
+    // In a task, because a reader that waits for its turn must not hold the lock. The task ends with the request.
+    let mut task = JoinSet::new();
+    task.spawn(panics::isolate_async(async move {
+        let _reporting = shared.reporting.lock().await;
+        shared.agent.report().await
+    }));
+    let Some(Ok(report)) = task.join_next().await else { return Err(Panicked) };
+    Ok(or_stopped(report?))
 }
 
 async fn members(State(shared): State<Shared>) -> Response {
-    shared
-        .list(|cluster| {
-            let snapshot = cluster.snapshot();
-            let mut members = snapshot.members().to_vec();
-            members.extend_from_slice(snapshot.departed());
-            members
-        })
-        .await
+    let snapshot = shared.agent.cluster.snapshot();
+    let keys = (0..snapshot.live() + snapshot.departed().len()).collect();
+    list(snapshot, keys, |snapshot, index| {
+        snapshot.members().iter().chain(snapshot.departed()).nth(index).cloned()
+    })
 }
 
-async fn nodes(State(shared): State<Shared>) -> Json<Vec<String>> {
-    let mut names = Vec::new();
-    for member in shared.agent.cluster.snapshot().others() {
-        names.push(member.name.to_string());
-    }
-    Json(names)
+async fn nodes(State(shared): State<Shared>) -> Response {
+    let snapshot = shared.agent.cluster.snapshot();
+    let keys = (0..snapshot.live()).collect();
+    list(snapshot, keys, |snapshot, index: usize| {
+        let member = &snapshot.members()[index];
+        if member.is_local { None } else { Some(member.name.to_string()) }
+    })
 }
 
 async fn events(
@@ -293,20 +291,15 @@ async fn events(
     Query(start): Query<EventsStart>,
     headers: HeaderMap,
 ) -> Response {
-    let Ok(permit) = shared.followers.try_acquire_owned() else {
-        let error = format!("{MAX_FOLLOWERS} clients follow the events already");
-        return problem(StatusCode::SERVICE_UNAVAILABLE, error);
-    };
     let known = headers.get("last-event-id").and_then(|id| id.to_str().ok());
     let reader = match (known, start.past) {
         (None, Some(count)) => shared.agent.timeline.replay(count),
         _ => shared.agent.timeline.follow(known),
     };
-    // The stream owns the reader and its permit, so both are dropped with the connection.
-    let stream = futures_util::stream::unfold((reader, permit), async |(mut reader, permit)| {
+    let stream = futures_util::stream::unfold(reader, async |mut reader| {
         let (id, line) = reader.next().await?;
         let event = Event::default().id(id).event(line.event.to_string()).json_data(&line);
-        Some((Ok::<_, Infallible>(event.expect("a line is valid JSON")), (reader, permit)))
+        Some((Ok::<_, Infallible>(event.expect("a line is valid JSON")), reader))
     });
     Sse::new(stream).keep_alive(KeepAlive::new().interval(KEEP_ALIVE)).into_response()
 }
@@ -316,17 +309,13 @@ async fn messages(
     Path(topic): Path<String>,
     headers: HeaderMap,
 ) -> Response {
-    let Ok(permit) = shared.subscribers.try_acquire_owned() else {
-        let error = format!("{MAX_FOLLOWERS} clients follow messages already");
-        return problem(StatusCode::SERVICE_UNAVAILABLE, error);
-    };
     if topic.len() > MAX_TOPIC_BYTES {
         return invalid(MessageError::Topic);
     }
     let known = headers.get("last-event-id").and_then(|id| id.to_str().ok());
     let reader = shared.agent.messages.read(topic, known);
-    let start = (reader, permit, Duration::ZERO);
-    let stream = futures_util::stream::unfold(start, async |(mut reader, permit, patience)| {
+    let start = (reader, Duration::ZERO);
+    let stream = futures_util::stream::unfold(start, async |(mut reader, patience)| {
         let event = if let Ok(next) = timeout(patience, reader.next()).await {
             let (id, line) = next?;
             let event = Event::default().id(id).event(line.event.as_str()).json_data(&line);
@@ -335,7 +324,7 @@ async fn messages(
             // An id without a message, at once and in silence. So a client can go on there after it has lost its connection.
             Event::default().id(reader.position())
         };
-        Some((Ok::<_, Infallible>(event), (reader, permit, KEEP_ALIVE)))
+        Some((Ok::<_, Infallible>(event), (reader, KEEP_ALIVE)))
     });
     Sse::new(stream).into_response()
 }
@@ -362,11 +351,22 @@ async fn publish(
 }
 
 async fn services(State(shared): State<Shared>) -> Response {
-    shared.list(|cluster| cluster.services().into_values().flatten().collect()).await
+    let snapshot = shared.agent.cluster.snapshot();
+    let mut keys = Vec::new();
+    for instances in snapshot.services().values() {
+        keys.extend(InstanceKey::find_all(&snapshot, instances));
+    }
+    list(snapshot, keys, |snapshot, key| key.instance(snapshot))
 }
 
 async fn instances(State(shared): State<Shared>, Path(name): Path<String>) -> Response {
-    shared.list(|cluster| cluster.instances(&name)).await
+    let snapshot = shared.agent.cluster.snapshot();
+    let mut instances = snapshot.instances(&name);
+    // The same order as `Cluster::instances`, which would take another snapshot.
+    instances.shuffle(&mut rand::rng());
+    instances.sort_by_key(|one| (!one.member.is_local, one.is_suspected()));
+    let keys = InstanceKey::find_all(&snapshot, &instances);
+    list(snapshot, keys, |snapshot, key| key.instance(snapshot))
 }
 
 async fn register(
@@ -381,13 +381,19 @@ async fn register(
         let error = "checks by exec: are allowed on the Unix socket only";
         return problem(StatusCode::FORBIDDEN, error);
     }
+    let owner = owner.unwrap_or_default();
+    if owner.len() > MAX_OWNER_BYTES {
+        return invalid(format!(
+            "the owner is too long: at most {MAX_OWNER_BYTES} bytes are allowed"
+        ));
+    }
     // The registration is completed even if the client is gone before.
     let services = Arc::clone(&shared.agent.services);
-    let registration =
-        tokio::spawn(
-            async move { services.register(&name, offer, &owner.unwrap_or_default()).await },
-        );
-    service_changed(registration.await.expect("a registration does not panic"))
+    let registration = async move { services.register(&name, offer, &owner).await };
+    match tokio::spawn(panics::isolate_async(registration)).await {
+        Ok(Ok(result)) => service_changed(result),
+        _ => Panicked.into_response(),
+    }
 }
 
 fn service_changed(result: Result<(), ServiceError>) -> Response {
@@ -588,9 +594,6 @@ mod tests {
     fn every_path_is_described() {
         let description: serde_json::Value = serde_json::from_str(OPENAPI).expect("JSON");
         let described = description["paths"].as_object().expect("paths").keys().cloned();
-        let own = routes().into_iter().map(|(path, _)| path);
-        let offered = own.chain(discovery::routes().into_iter().map(|(path, _)| path));
-        let offered = offered.map(|path| path.replace("{*", "{"));
-        assert_eq!(offered.collect::<BTreeSet<_>>(), described.collect());
+        assert_eq!(BTreeSet::from_iter(paths()), described.collect());
     }
 }

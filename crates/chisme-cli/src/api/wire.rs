@@ -31,7 +31,7 @@ pub(crate) struct Offer {
     #[serde(default)]
     pub(crate) metadata: BTreeMap<String, String>,
     /// The agent deregisters the service if this time passes without another such request.
-    #[serde(default, with = "humantime_serde", skip_serializing_if = "Option::is_none")]
+    #[serde(default, with = "crate::duration::optional", skip_serializing_if = "Option::is_none")]
     pub(crate) ttl: Option<Duration>,
     /// How the agent finds out whether the service works.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -20,7 +20,7 @@ pub(crate) enum KeysCommand {
         #[arg(long, value_name = "FILE")]
         cookie_file: Option<PathBuf>,
         /// How long each step may take. Members that do not answer are waited for at least 5 seconds.
-        #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = humantime::parse_duration)]
+        #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = super::values::duration)]
         timeout: Duration,
         /// Go on without members that are down or do not confirm a step in time. They need the new cookie to come back.
         #[arg(long)]

@@ -1,5 +1,7 @@
 //! The commands that run beside a program: `run` and `wait`.
 
+use std::time::Duration;
+
 use clap::Args;
 
 use super::services::CheckArgs;
@@ -34,6 +36,6 @@ pub(crate) struct WaitArgs {
     #[arg(long, value_name = "NAME", value_parser = values::service_name)]
     pub(crate) service: Vec<String>,
     /// How long to wait.
-    #[arg(long, value_name = "TIME", default_value = "1m")]
-    pub(crate) timeout: humantime::Duration,
+    #[arg(long, value_name = "TIME", default_value = "1m", value_parser = values::duration)]
+    pub(crate) timeout: Duration,
 }

@@ -1,6 +1,7 @@
 //! The commands about services, and the flags of a health check.
 
 use std::num::NonZeroU16;
+use std::time::Duration;
 
 use chisme::ServiceStatus;
 use clap::{Args, Subcommand};
@@ -83,10 +84,12 @@ pub(crate) struct CheckArgs {
     check: Option<Check>,
     /// How soon the agent notices that the service has stopped to work, even if it hangs.
     #[arg(long, value_name = "TIME", default_value = "2s", requires = "check")]
-    interval: humantime::Duration,
+    #[arg(value_parser = values::duration)]
+    interval: Duration,
     /// A check that takes longer has failed. At most half of --interval.
     #[arg(long, value_name = "TIME", default_value = "1s", requires = "check")]
-    check_timeout: humantime::Duration,
+    #[arg(value_parser = values::duration)]
+    check_timeout: Duration,
     /// How many checks in a row must succeed until the service runs.
     #[arg(long, value_name = "N", default_value = "1", requires = "check")]
     rise: NonZeroU16,
@@ -100,8 +103,8 @@ impl CheckArgs {
     pub(crate) fn plan(&self) -> Option<CheckPlan> {
         Some(CheckPlan {
             target: self.check.clone()?,
-            interval: *self.interval,
-            timeout: *self.check_timeout,
+            interval: self.interval,
+            timeout: self.check_timeout,
             rise: self.rise,
             fall: self.fall,
         })

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use chisme::form::parse_duration;
 use chisme::proto::VersionRange;
 use chisme::seed::{ParseSeedError, Seed};
 use chisme::{IpNet, Record, RecordError, Service};
@@ -43,8 +44,7 @@ pub(super) fn peer(text: &str) -> Result<Seed, String> {
 }
 
 pub(super) fn duration(text: &str) -> Result<Duration, String> {
-    humantime::parse_duration(text)
-        .map_err(|_| "expected a duration, such as 72h or 30m".to_owned())
+    parse_duration(text).map_err(|_| "expected a duration, such as 72h or 30m".to_owned())
 }
 
 /// The longest time for which clients may keep an answer of the DNS server.
@@ -58,7 +58,7 @@ pub(super) fn domain(text: &str) -> Result<Domain, String> {
 
 /// Parses a duration of whole seconds.
 pub(super) fn dns_ttl(text: &str) -> Result<Duration, String> {
-    match humantime::parse_duration(text) {
+    match parse_duration(text) {
         Ok(time) if time.subsec_nanos() == 0 && time <= MAX_DNS_TTL => Ok(time),
         _ => Err("expected a time in whole seconds up to a day, such as 5s".to_owned()),
     }

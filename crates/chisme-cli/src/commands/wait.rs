@@ -14,7 +14,7 @@ const PERIOD: Duration = Duration::from_millis(200);
 
 /// `chisme wait`: exit status 1 if the time is up.
 pub(crate) async fn wait(args: &WaitArgs, target: &Target) -> anyhow::Result<ExitCode> {
-    let end = Instant::now() + (*args.timeout).min(super::LONGEST_WAIT);
+    let end = Instant::now() + args.timeout.min(super::LONGEST_WAIT);
     let mut problem = "the agent does not answer".to_owned();
     loop {
         match timeout_at(end, missing(args, target)).await {
@@ -25,7 +25,7 @@ pub(crate) async fn wait(args: &WaitArgs, target: &Target) -> anyhow::Result<Exi
             Err(_) => {}
         }
         if Instant::now() >= end {
-            complain(&format!("after {}: {problem}", args.timeout));
+            complain(&format!("after {}: {problem}", humantime::format_duration(args.timeout)));
             return Ok(ExitCode::FAILURE);
         }
         sleep(PERIOD).await;

@@ -8,27 +8,14 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::http::StatusCode;
-use axum::response::{IntoResponse, Response};
-use chisme::{Cluster, Snapshot};
-use tokio::time::{sleep, timeout};
+use chisme::Snapshot;
+use tokio::time::{Instant, sleep, timeout_at};
 
+use super::Discovery;
 use super::query::ConsulQuery;
-use super::{Discovery, MAX_WAITING};
-use crate::api::request::problem;
 
 /// The pause between two looks at the view. Many members may change at the same time.
 const PAUSE: Duration = Duration::from_millis(100);
-
-/// Too many requests wait already.
-pub(super) struct Busy;
-
-impl IntoResponse for Busy {
-    fn into_response(self) -> Response {
-        let error = format!("{MAX_WAITING} requests wait for a change already");
-        problem(StatusCode::SERVICE_UNAVAILABLE, error)
-    }
-}
 
 /// Returns the index of an answer. It is never 0, which Consul does not allow, and has 53 bits, because JavaScript rounds
 /// greater numbers.
@@ -45,34 +32,26 @@ impl Discovery {
         &self,
         query: &ConsulQuery,
         index: impl Fn(&Snapshot) -> u64,
-    ) -> Result<(u64, Arc<Snapshot>), Busy> {
+    ) -> (u64, Arc<Snapshot>) {
         let cluster = &self.agent.cluster;
-        let snapshot = cluster.snapshot();
-        let present = index(&snapshot);
-        if query.known != Some(present) {
-            return Ok((present, snapshot));
+        let mut deadline = Instant::now() + query.wait;
+        loop {
+            // Subscribe before reading the snapshot, so that no change is missed. The first event is only the present view.
+            let mut events = cluster.events();
+            events.next().await;
+            let snapshot = cluster.snapshot();
+            let present = index(&snapshot);
+            if query.known != Some(present) || Instant::now() >= deadline {
+                return (present, snapshot);
+            }
+            // A thousand waiting requests must not keep a thousand old views in memory.
+            drop(snapshot);
+            match timeout_at(deadline, events.next()).await {
+                Ok(Some(_)) => sleep(PAUSE).await,
+                // The node has stopped.
+                Ok(None) => deadline = Instant::now(),
+                Err(_) => {}
+            }
         }
-        let _place = self.waiting.try_acquire().map_err(|_| Busy)?;
-        let change = next_change(cluster, present, index);
-        Ok(timeout(query.wait, change).await.unwrap_or((present, snapshot)))
-    }
-}
-
-/// Waits until the index is not `known` any more, or the node has stopped.
-async fn next_change(
-    cluster: &Cluster,
-    known: u64,
-    index: impl Fn(&Snapshot) -> u64,
-) -> (u64, Arc<Snapshot>) {
-    loop {
-        // Subscribe before reading the snapshot, so that no change is missed. The first event is only the present view.
-        let mut events = cluster.events();
-        events.next().await;
-        let snapshot = cluster.snapshot();
-        let present = index(&snapshot);
-        if present != known || events.next().await.is_none() {
-            return (present, snapshot);
-        }
-        sleep(PAUSE).await;
     }
 }

@@ -9,7 +9,6 @@
 //! | check: passing, or critical | status of a service: running, or any other |
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::{Path, State};
@@ -19,8 +18,8 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::Discovery;
-use super::changes::{Busy, index_of};
-use super::entries::to_instances;
+use super::changes::index_of;
+use super::entries::keys;
 use super::query::ConsulQuery;
 use crate::agent::services::FAILURE_KEY;
 use crate::api::list::list;
@@ -115,15 +114,11 @@ pub(super) async fn agent(State(discovery): State<Discovery>) -> Json<Value> {
 }
 
 /// Answers with the names of all services, and the tags that their instances have.
-pub(super) async fn services(
-    State(discovery): State<Discovery>,
-    query: ConsulQuery,
-) -> Result<Response, Busy> {
+pub(super) async fn services(State(discovery): State<Discovery>, query: ConsulQuery) -> Response {
     let changed =
         discovery.changed(&query, |snapshot| index_of(&tags_by_service(snapshot, &query)));
-    let (index, snapshot) = changed.await?;
-    let _place = discovery.lists.acquire().await;
-    Ok(with_index(index, Json(tags_by_service(&snapshot, &query))))
+    let (index, snapshot) = changed.await;
+    with_index(index, Json(tags_by_service(&snapshot, &query)))
 }
 
 /// A row of an answer, about one instance of a service.
@@ -136,15 +131,15 @@ pub(super) async fn rows<R: Row>(
     State(discovery): State<Discovery>,
     name: Option<Path<String>>,
     query: ConsulQuery,
-) -> Result<Response, Busy> {
+) -> Response {
     let name = name.as_ref().map(|name| name.as_str());
     let changed = discovery.changed(&query, |snapshot| index_of(&query.select(snapshot, name)));
-    let (index, snapshot) = changed.await?;
-    let place = Arc::clone(&discovery.lists).acquire_owned().await.expect("nobody closes it");
-    let instances = to_instances(&query.select(&snapshot, name));
-    let cluster = discovery.agent.cluster_name.clone();
-    let rows = instances.into_iter().map(move |instance| R::new(&instance, &cluster));
-    Ok(with_index(index, list(rows, place)))
+    let (index, snapshot) = changed.await;
+    let keys = keys(&query.select(&snapshot, name));
+    let rows = list(snapshot, keys, move |snapshot, key| {
+        Some(R::new(&key.instance(snapshot)?, &discovery.agent.cluster_name))
+    });
+    with_index(index, rows)
 }
 
 /// Adds the headers that clients of Consul read.

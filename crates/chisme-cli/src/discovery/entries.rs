@@ -2,23 +2,27 @@
 
 use std::hash::{Hash, Hasher};
 
-use chisme::{Instance, Member, MemberState, Service, Snapshot};
+use chisme::{Member, MemberState, Service, Snapshot};
+
+use crate::api::list::InstanceKey;
 
 /// A service on a member that is up, in any status.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Entry<'a> {
     pub(super) member: &'a Member,
     pub(super) service: &'a Service,
+    key: InstanceKey,
 }
 
 /// Returns the entries of one service, or of all, sorted by member. Those on suspected members come last, because they may not
 /// answer. All agents that see the same members return the same list.
 pub(super) fn entries<'a>(snapshot: &'a Snapshot, name: Option<&str>) -> Vec<Entry<'a>> {
     let mut entries = Vec::new();
-    for member in snapshot.members() {
-        for service in member.record.services.values() {
+    for (member_index, member) in snapshot.members().iter().enumerate() {
+        for (service_index, service) in member.record.services.values().enumerate() {
             if name.is_none_or(|name| name == service.name) {
-                entries.push(Entry { member, service });
+                let key = InstanceKey::new(member_index, service_index);
+                entries.push(Entry { member, service, key });
             }
         }
     }
@@ -26,19 +30,15 @@ pub(super) fn entries<'a>(snapshot: &'a Snapshot, name: Option<&str>) -> Vec<Ent
     entries
 }
 
-/// Returns the entries as instances, which outlive the snapshot.
-pub(super) fn to_instances(entries: &[Entry<'_>]) -> Vec<Instance> {
-    let mut instances = Vec::new();
-    for Entry { member, service } in entries {
-        instances.push(Instance { member: (*member).clone(), service: (*service).clone() });
-    }
-    instances
+/// Returns the positions of the entries, which do not borrow the snapshot.
+pub(super) fn keys(entries: &[Entry<'_>]) -> Vec<InstanceKey> {
+    entries.iter().map(|entry| entry.key).collect()
 }
 
 /// Covers all that an answer can contain. So if the hash of a list stays the same, the answer does, too.
 impl Hash for Entry<'_> {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        let Self { member, service } = self;
+        let Self { member, service, .. } = self;
         member.name.as_str().hash(state);
         for addr in member.endpoints.iter() {
             addr.ip().hash(state);

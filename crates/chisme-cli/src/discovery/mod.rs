@@ -15,33 +15,23 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::routing::{MethodRouter, get};
-use tokio::sync::Semaphore;
 
 use self::consul::{CatalogRow, CheckRow, HealthRow};
 use crate::agent::state::AgentState;
-
-/// The maximum number of requests that wait for a change, for each listener. Prometheus needs one for each service.
-const MAX_WAITING: usize = 32;
 
 /// The state that the handlers share.
 #[derive(Clone)]
 pub(crate) struct Discovery {
     agent: Arc<AgentState>,
-    lists: Arc<Semaphore>,
-    waiting: Arc<Semaphore>,
 }
 
-/// Returns the paths of this module for a listener. `lists` has a place for each long list that may be sent at a time.
-pub(crate) fn router<S: Clone + Send + Sync + 'static>(
-    agent: Arc<AgentState>,
-    lists: Arc<Semaphore>,
-) -> Router<S> {
+/// Returns the paths of this module for a listener.
+pub(crate) fn router<S: Clone + Send + Sync + 'static>(agent: Arc<AgentState>) -> Router<S> {
     let mut router = Router::new();
     for (path, methods) in routes() {
         router = router.route(path, methods);
     }
-    let waiting = Arc::new(Semaphore::new(MAX_WAITING));
-    router.with_state(Discovery { agent, lists, waiting })
+    router.with_state(Discovery { agent })
 }
 
 /// Returns each path with its methods. The description of the API has the same paths.

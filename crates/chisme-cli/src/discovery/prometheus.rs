@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
 
 use axum::extract::{Path, State};
 use axum::response::Response;
@@ -10,7 +9,7 @@ use chisme::Instance;
 use serde::Serialize;
 
 use super::Discovery;
-use super::entries::{entries, to_instances};
+use super::entries::{entries, keys};
 use crate::api::list::list;
 
 /// The start of all labels. Prometheus drops labels that start with `__` after relabeling, so a tag that changes does not start
@@ -26,7 +25,7 @@ struct TargetGroup {
 
 /// Answers with the instances of all services.
 pub(super) async fn targets(State(discovery): State<Discovery>) -> Response {
-    answer(&discovery, None).await
+    answer(&discovery, None)
 }
 
 /// Answers with the instances of one service.
@@ -34,15 +33,14 @@ pub(super) async fn targets_of_service(
     State(discovery): State<Discovery>,
     Path(name): Path<String>,
 ) -> Response {
-    answer(&discovery, Some(&name)).await
+    answer(&discovery, Some(&name))
 }
 
 /// Lists instances in any status, because the metrics of a service that fails are the most interesting ones.
-async fn answer(discovery: &Discovery, name: Option<&str>) -> Response {
-    let place = Arc::clone(&discovery.lists).acquire_owned().await.expect("nobody closes it");
+fn answer(discovery: &Discovery, name: Option<&str>) -> Response {
     let snapshot = discovery.agent.cluster.snapshot();
-    let instances = to_instances(&entries(&snapshot, name));
-    list(instances.into_iter().filter_map(TargetGroup::new), place)
+    let keys = keys(&entries(&snapshot, name));
+    list(snapshot, keys, |snapshot, key| TargetGroup::new(key.instance(snapshot)?))
 }
 
 impl TargetGroup {

@@ -6,6 +6,7 @@ use axum::extract::{FromRequestParts, Query};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
+use chisme::form::parse_duration;
 use chisme::{ServiceStatus, Snapshot};
 
 use super::Discovery;
@@ -16,6 +17,9 @@ use crate::api::request::problem;
 /// How long a request waits for a change at most. Clients of Consul ask for minutes and accept an earlier answer, and the API
 /// gives each answer up after 25 s.
 const MAX_WAIT: Duration = Duration::from_secs(20);
+
+/// The maximum number of `tag` and `node-meta` parameters together. Each is compared with each instance.
+const MAX_FILTERS: usize = 32;
 
 /// What a client of Consul asks for, besides the path.
 #[derive(Debug, PartialEq, Eq)]
@@ -67,6 +71,11 @@ impl ConsulQuery {
                 _ => {}
             }
         }
+        if query.tags.len() + query.member_tags.len() > MAX_FILTERS {
+            return Err(format!(
+                "too many filters: expected at most {MAX_FILTERS} tag and node-meta parameters"
+            ));
+        }
         Ok(query)
     }
 
@@ -104,7 +113,7 @@ fn parse_index(text: &str) -> Result<u64, String> {
 }
 
 fn parse_wait(text: &str) -> Result<Duration, String> {
-    match humantime::parse_duration(text) {
+    match parse_duration(text) {
         // Consul takes 0 for its default, too.
         Ok(Duration::ZERO) => Ok(MAX_WAIT),
         Ok(wait) => Ok(wait.min(MAX_WAIT)),
@@ -166,6 +175,8 @@ mod tests {
         for (text, part) in [
             ("index=-1", "invalid index \"-1\""),
             ("wait=10", "invalid wait \"10\""),
+            ("wait=18446744073709551615s1000ms", "invalid wait"),
+            (&"tag=a&".repeat(MAX_FILTERS + 1), "at most 32"),
             ("wait=-1s", "such as 10s"),
             ("passing=maybe", "invalid passing \"maybe\""),
             ("dc=green", "expected \"blue\""),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use chisme::{Endpoints, Member, MemberState, Record, Service, Snapshot};
 use hickory_proto::op::{Message, MessageType};
 
-use super::wire::Transport;
+use super::wire::{self, Transport};
 use super::{Domain, Responder};
 
 /// A DNS server that knows a few members.
@@ -43,6 +43,10 @@ impl NameServer {
     /// # Panics
     /// If an answer is longer than allowed, or if hickory cannot read it.
     pub fn ask(&self, message: &[u8]) {
+        if let Some(answer) = wire::truncated(message) {
+            assert!(answer.len() <= message.len(), "a victim would get more than was sent");
+            Message::from_vec(&answer).expect("a valid answer");
+        }
         for transport in [Transport::Udp, Transport::Tcp] {
             let Some(answer) = self.0.answer(message, transport) else { continue };
             assert!(transport == Transport::Tcp || answer.len() <= 1232);

@@ -3,22 +3,24 @@
 //!
 //! `names` says what a service or a member is called in DNS, and `directory` finds them by these names. `answer` decides what
 //! the answer to a question is. `wire` reads questions and writes answers, and `server` has the sockets.
-//! `fixed` has the records of the demo.
+//! `rate_limit` protects the victims of forged queries. `fixed` has the records of the demo.
 
 mod answer;
 mod directory;
 pub(crate) mod fixed;
 pub(crate) mod fuzzing;
 mod names;
+mod rate_limit;
 mod server;
 #[cfg(test)]
 mod tests;
 mod wire;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use chisme::Snapshot;
+use parking_lot::Mutex;
 
 use self::answer::Zone;
 use self::directory::Directory;
@@ -60,7 +62,7 @@ impl Responder {
 
     fn directory(&self) -> Arc<Directory> {
         let snapshot = (self.view)();
-        let mut last = self.directory.lock().expect("no holder of the lock panics");
+        let mut last = self.directory.lock();
         if let Some(directory) = &*last
             && directory.is_of(&snapshot)
         {

@@ -1,29 +1,34 @@
 //! The sockets of the DNS server.
 
-use std::collections::VecDeque;
 use std::io::{self, IoSliceMut};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use axum::serve::Listener;
+use anyhow::Context;
 use chisme::{Cluster, ClusterName};
+use metrics::{Counter, counter, describe_counter};
 use quinn_udp::{RecvMeta, Transmit, UdpSocketState};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
-use tokio::task::AbortHandle;
+use tokio::runtime::Handle;
 use tokio::time::timeout;
 
-use super::wire::Transport;
+use super::rate_limit::RateLimit;
+use super::wire::{self, Transport};
 use super::{Domain, Responder};
 use crate::host_addresses::bind_error;
+use crate::listener::{self, Client, Clients};
+use crate::panics;
 use crate::settings::Settings;
 
-/// The maximum number of TCP connections. A newcomer replaces the oldest one.
-pub(super) const MAX_CONNECTIONS: usize = 64;
+/// The maximum number of TCP connections.
+pub(super) const MAX_CONNECTIONS: usize = 128;
 
 /// How long a TCP client may take for its next question, and to read an answer.
 const PATIENCE: Duration = Duration::from_secs(10);
+
+const RATE_LIMITED_METRIC: &str = "chisme_dns_rate_limited_total";
 
 /// The longest question by TCP in bytes. Those of usual clients have less than 512.
 const MAX_QUESTION_BYTES: usize = 4096;
@@ -37,6 +42,8 @@ const PORT_TRIES: usize = 50;
 /// A DNS server that does not answer yet.
 pub(crate) struct Server {
     sockets: Sockets,
+    /// The thread that the sockets belong to.
+    runtime: Handle,
     domain: Domain,
     ttl: Duration,
     cluster: ClusterName,
@@ -56,11 +63,13 @@ impl Server {
     pub(crate) async fn bind(settings: &Settings) -> anyhow::Result<Option<Self>> {
         let args = &settings.args;
         let Some(addr) = args.dns else { return Ok(None) };
-        let sockets = Sockets::bind(addr).await;
+        let runtime = listener::spawn_runtime("dns").context("cannot start a thread")?;
+        let sockets = runtime.spawn(Sockets::bind(addr)).await?;
         let origin = settings.sources.origin("dns");
         let sockets = sockets.map_err(|error| bind_error(addr, &origin, &error))?;
         Ok(Some(Self {
             sockets,
+            runtime,
             domain: args.dns_domain.clone(),
             ttl: args.dns_ttl,
             cluster: args.cluster.clone(),
@@ -73,6 +82,7 @@ impl Server {
         tracing::info!("DNS answers for {domain} are at {}", self.sockets.local_addr()?);
         let view = move || node.snapshot();
         let responder = Responder::new(domain, self.cluster.as_str(), self.ttl, view);
+        let _runtime = self.runtime.enter();
         self.sockets.serve(move |message, transport| responder.answer(message, transport))
     }
 }
@@ -82,7 +92,7 @@ impl Sockets {
         let mut tries = 0;
         loop {
             let udp = UdpSocket::bind(addr).await?;
-            match TcpListener::bind(udp.local_addr()?).await {
+            match listener::bind(udp.local_addr()?) {
                 Ok(tcp) => return Ok(Self { udp, tcp }),
                 // The kernel has chosen a port that is free for UDP only.
                 Err(_) if addr.port() == 0 && tries < PORT_TRIES => tries += 1,
@@ -102,14 +112,41 @@ impl Sockets {
     ) -> io::Result<()> {
         let respond: Arc<Respond> = Arc::new(respond);
         let messages = UdpSocketState::new((&self.udp).into())?;
-        tokio::spawn(answer_datagrams(self.udp, messages, Arc::clone(&respond)));
-        tokio::spawn(answer_connections(self.tcp, respond));
+        let clients = Clients::new("dns", MAX_CONNECTIONS)?;
+        let responder = UdpResponder::new(Arc::clone(&respond));
+        tokio::spawn(answer_datagrams(self.udp, messages, responder));
+        tokio::spawn(answer_connections(self.tcp, clients, respond));
         Ok(())
     }
 }
 
+/// Answers queries over UDP, within the rate limit.
+struct UdpResponder {
+    respond: Arc<Respond>,
+    limit: RateLimit,
+    rate_limited: Counter,
+}
+
+impl UdpResponder {
+    fn new(respond: Arc<Respond>) -> Self {
+        describe_counter!(RATE_LIMITED_METRIC, "DNS queries over UDP that were told to use TCP");
+        let limit = RateLimit::new(Instant::now());
+        Self { respond, limit, rate_limited: counter!(RATE_LIMITED_METRIC) }
+    }
+
+    fn answer(&mut self, query: &[u8], client: IpAddr) -> Option<Vec<u8>> {
+        if !self.limit.allows(client, Instant::now()) {
+            self.rate_limited.increment(1);
+            return wire::truncated(query);
+        }
+        let answer = (self.respond)(query, Transport::Udp)?;
+        self.limit.add(client, answer.len());
+        Some(answer)
+    }
+}
+
 /// Answers each datagram from the address to which the client has sent it. Otherwise, the client would ignore the answer.
-async fn answer_datagrams(udp: UdpSocket, messages: UdpSocketState, respond: Arc<Respond>) {
+async fn answer_datagrams(udp: UdpSocket, messages: UdpSocketState, mut responder: UdpResponder) {
     let mut buffer = vec![0; MAX_RECEIVED_BYTES];
     loop {
         let mut found = [RecvMeta::default()];
@@ -124,7 +161,8 @@ async fn answer_datagrams(udp: UdpSocket, messages: UdpSocketState, respond: Arc
         }
         let [RecvMeta { addr, len, stride, dst_ip, .. }] = found;
         for question in buffer[..len].chunks(stride.max(1)) {
-            let Some(answer) = respond(question, Transport::Udp) else { continue };
+            let answer = panics::isolate(|| responder.answer(question, addr.ip().to_canonical()));
+            let Ok(Some(answer)) = answer else { continue };
             let datagram = Transmit {
                 destination: addr,
                 ecn: None,
@@ -138,30 +176,24 @@ async fn answer_datagrams(udp: UdpSocket, messages: UdpSocketState, respond: Arc
     }
 }
 
-async fn answer_connections(mut listener: TcpListener, respond: Arc<Respond>) {
-    let mut connections: VecDeque<AbortHandle> = VecDeque::new();
-    loop {
-        // This waits if the process has no file descriptor left.
-        let (stream, _) = Listener::accept(&mut listener).await;
-        connections.retain(|connection| !connection.is_finished());
-        if connections.len() == MAX_CONNECTIONS
-            && let Some(oldest) = connections.pop_front()
-        {
-            oldest.abort();
-        }
+async fn answer_connections(listener: TcpListener, clients: Clients, respond: Arc<Respond>) {
+    let served = clients.accept(listener, std::future::pending(), |stream, client| {
         let respond = Arc::clone(&respond);
-        let connection = tokio::spawn(async move {
-            if let Err(error) = answer_connection(stream, &*respond).await {
+        async move {
+            if let Err(error) = answer_connection(stream, client, respond).await {
                 tracing::debug!(%error, "a DNS client was dropped");
             }
-        });
-        connections.push_back(connection.abort_handle());
-    }
+        }
+    });
+    served.await;
 }
 
 /// Answers the questions of a connection, one after the other (RFC 7766). Ends if the client closes it.
-async fn answer_connection(mut stream: TcpStream, respond: &Respond) -> io::Result<()> {
-    stream.set_nodelay(true)?;
+async fn answer_connection(
+    mut stream: TcpStream,
+    client: Client,
+    respond: Arc<Respond>,
+) -> io::Result<()> {
     loop {
         let len = usize::from(timeout(PATIENCE, stream.read_u16()).await??);
         if len > MAX_QUESTION_BYTES {
@@ -169,11 +201,14 @@ async fn answer_connection(mut stream: TcpStream, respond: &Respond) -> io::Resu
         }
         let mut question = vec![0; len];
         timeout(PATIENCE, stream.read_exact(&mut question)).await??;
-        let Some(answer) = respond(&question, Transport::Tcp) else {
+        let respond = Arc::clone(&respond);
+        let answer = client.run(move || respond(&question, Transport::Tcp)).await;
+        let Ok(Some(answer)) = answer else {
             return Err(io::ErrorKind::InvalidData.into());
         };
         let len = u16::try_from(answer.len()).expect("answers are not longer");
-        let answer = [&len.to_be_bytes(), answer.as_slice()].concat();
-        timeout(PATIENCE, stream.write_all(&answer)).await??;
+        let framed = [&len.to_be_bytes(), answer.as_slice()].concat();
+        drop(answer);
+        timeout(PATIENCE, stream.write_all(&framed)).await??;
     }
 }

@@ -307,3 +307,32 @@ async fn oldest_connection_makes_room() {
     connections[1].write_all(&framed).await.expect("it is open");
     assert!(connections[1].read_u16().await.is_ok());
 }
+
+#[test]
+fn panic_costs_only_its_query() {
+    crate::panics::tests::expect_survival(|| {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        runtime.expect("a runtime").block_on(async {
+            let sockets = Sockets::bind(([127, 0, 0, 1], 0).into()).await.expect("a free port");
+            let addr = sockets.local_addr().expect("bound");
+            // It repeats the second byte, and panics if there is none.
+            sockets.serve(|message, _| Some(vec![message[1]])).expect("it starts");
+
+            let udp = UdpSocket::bind("127.0.0.1:0").await.expect("a free port");
+            udp.send_to(b"a", addr).await.expect("sent");
+            udp.send_to(b"ab", addr).await.expect("sent");
+            let mut answer = [0];
+            udp.recv(&mut answer).await.expect("an answer");
+            assert_eq!(&answer, b"b");
+
+            for (query, expected) in [(&b"\0\x01a"[..], &b""[..]), (b"\0\x02ab", b"\0\x01b")] {
+                let mut tcp = TcpStream::connect(addr).await.expect("it listens");
+                tcp.write_all(query).await.expect("sent");
+                tcp.shutdown().await.expect("closed");
+                let mut answer = Vec::new();
+                tcp.read_to_end(&mut answer).await.expect("closed");
+                assert_eq!(answer, expected);
+            }
+        });
+    });
+}

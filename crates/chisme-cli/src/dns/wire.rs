@@ -203,6 +203,25 @@ pub(super) fn write(
         .concat()
 }
 
+/// Returns an empty answer that tells the client to retry over TCP. None if it would be longer than the message.
+pub(super) fn truncated(message: &[u8]) -> Option<Vec<u8>> {
+    let question = match read(message) {
+        Ok(question) => question,
+        Err(refusal) => return refusal,
+    };
+    let code = ResponseCode::NoError;
+    let opt = question.edns.as_ref().map(|edns| opt(edns, code)).unwrap_or_default();
+    let mut metadata = Metadata::response_from_request(&question.request);
+    metadata.truncation = true;
+    // Some resolvers take an empty answer without these flags for a referral, and do not retry.
+    metadata.authoritative = true;
+    metadata.recursion_available = true;
+    let additionals = u16::from(!opt.is_empty());
+    let header = header(metadata, HeaderCounts { queries: 1, additionals, ..Default::default() });
+    let answer = [header, question.section, opt].concat();
+    (answer.len() <= message.len()).then_some(answer)
+}
+
 /// Returns a name that stands at another place of the message.
 fn pointer(place: usize) -> [u8; 2] {
     let place = u16::try_from(place).expect("callers check this");

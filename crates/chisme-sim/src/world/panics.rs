@@ -38,7 +38,7 @@ pub(crate) fn node<T>(work: impl FnOnce() -> T) -> T {
 
 /// Runs `work`. Returns the cause if it panicked.
 ///
-/// A program that aborts on panics, as release builds do, ends instead. It then tells the `name` of the run.
+/// A program that aborts on panics ends instead. It then tells the `name` of the run.
 pub(crate) fn catch<T>(name: &str, work: impl FnOnce() -> T) -> Result<T, Cause> {
     install_hook();
     let outer = CURRENT.replace(Some(name.to_owned()));
@@ -62,9 +62,7 @@ fn install_hook() {
             if cfg!(panic = "abort") {
                 others(info);
                 eprintln!("this was {name}");
-                eprintln!(
-                    "a build without --release survives this, and goes on with the other runs"
-                );
+                eprintln!("a build with panic = \"unwind\" goes on with the other runs");
             }
             CURRENT.set(Some(name));
             LAST.set(Some(describe(info)));

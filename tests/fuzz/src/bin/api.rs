@@ -1,11 +1,11 @@
-//! A request to the HTTP API of an agent.
+//! A request to the HTTP API of an agent. libFuzzer also reports the panics that the agent survives.
 #![no_main]
 
-use std::sync::LazyLock;
+use std::sync::{LazyLock, Mutex};
 
-use chisme_cli::fuzzing::Agent;
+use chisme_fuzz::api::Api;
 use libfuzzer_sys::fuzz_target;
 
-static AGENT: LazyLock<Agent> = LazyLock::new(Agent::start);
+static API: LazyLock<Mutex<Api>> = LazyLock::new(|| Mutex::new(Api::start()));
 
-fuzz_target!(|request: &[u8]| AGENT.request(request));
+fuzz_target!(|input: &[u8]| API.lock().expect("a panic ends the process").fuzz(input));

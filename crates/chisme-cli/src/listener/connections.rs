@@ -1,0 +1,176 @@
+//! The open connections of a listener, and the rule that keeps them within their limits.
+//!
+//! A newcomer is not refused, because then whoever came first could lock all others out. Instead, the address that uses most
+//! of the exhausted resource loses its largest connection, and among equal ones the oldest.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use metrics::{Counter, counter, describe_counter};
+use tokio::sync::oneshot;
+
+use super::Source;
+use super::worker::Turn;
+
+/// The maximum memory that the unsent responses of one listener hold, in bytes. A single response may be larger.
+const MAX_MEMORY_BYTES: usize = 16 * 1024 * 1024;
+
+const EVICTED_METRIC: &str = "chisme_client_connections_evicted_total";
+
+/// Identifies a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Id {
+    source: Source,
+    number: u64,
+}
+
+pub(super) struct Connections {
+    by_source: BTreeMap<Source, Group>,
+    max_connections: usize,
+    count: usize,
+    memory: usize,
+    last_number: u64,
+    evicted: Counter,
+}
+
+/// The connections from one source.
+#[derive(Default)]
+struct Group {
+    turn: Turn,
+    /// By their numbers, so the oldest is first.
+    connections: BTreeMap<u64, Connection>,
+}
+
+struct Connection {
+    memory: usize,
+    /// Dropping it closes the connection.
+    _evict: oneshot::Sender<()>,
+}
+
+impl Connections {
+    pub(super) fn new(listener: &'static str, max_connections: usize) -> Self {
+        describe_counter!(EVICTED_METRIC, "Client connections that were closed to make room");
+        Self {
+            by_source: BTreeMap::new(),
+            max_connections,
+            count: 0,
+            memory: 0,
+            last_number: 0,
+            evicted: counter!(EVICTED_METRIC, "listener" => listener),
+        }
+    }
+
+    /// Adds a connection, and returns it with the turn that it shares with the other connections of its source.
+    pub(super) fn add(&mut self, source: Source, evict: oneshot::Sender<()>) -> (Id, Turn) {
+        self.last_number += 1;
+        let id = Id { source, number: self.last_number };
+        let group = self.by_source.entry(source).or_default();
+        group.connections.insert(id.number, Connection { memory: 0, _evict: evict });
+        let turn = group.turn.clone();
+        self.count += 1;
+        if self.count > self.max_connections {
+            self.evict(|_| 1);
+        }
+        (id, turn)
+    }
+
+    pub(super) fn set_memory(&mut self, id: Id, bytes: usize) {
+        let Some(group) = self.by_source.get_mut(&id.source) else { return };
+        let Some(connection) = group.connections.get_mut(&id.number) else { return };
+        // Otherwise a response above the limit could not be sent at all.
+        let bytes = bytes.min(MAX_MEMORY_BYTES / 2);
+        self.memory = self.memory - connection.memory + bytes;
+        connection.memory = bytes;
+        while self.memory > MAX_MEMORY_BYTES {
+            self.evict(|connection| connection.memory);
+        }
+    }
+
+    /// Removes a connection, unless it was evicted before.
+    pub(super) fn remove(&mut self, id: Id) {
+        let Some(group) = self.by_source.get_mut(&id.source) else { return };
+        let Some(connection) = group.connections.remove(&id.number) else { return };
+        self.count -= 1;
+        self.memory -= connection.memory;
+        if group.connections.is_empty() {
+            self.by_source.remove(&id.source);
+        }
+    }
+
+    /// Closes one connection. `usage` returns how much of the exhausted resource a connection uses.
+    fn evict(&mut self, usage: fn(&Connection) -> usize) {
+        let mut candidates = Vec::new();
+        for (&source, group) in &self.by_source {
+            let total: usize = group.connections.values().map(usage).sum();
+            let connections = group.connections.iter();
+            let largest = connections.min_by_key(|(_, connection)| Reverse(usage(connection)));
+            let (&number, _) = largest.expect("empty groups are removed");
+            candidates.push((total, Id { source, number }));
+        }
+        let chosen = candidates.into_iter().max_by_key(|(total, id)| (*total, Reverse(id.number)));
+        let (_, id) = chosen.expect("a limit is exceeded, so there is a connection");
+        tracing::debug!(source = ?id.source, "a client connection was closed to make room");
+        self.evicted.increment(1);
+        self.remove(id);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::sync::oneshot::error::TryRecvError;
+
+    use super::*;
+
+    struct Opened(Id, oneshot::Receiver<()>);
+
+    fn open(connections: &mut Connections, host: u8) -> Opened {
+        let (evict, evicted) = oneshot::channel();
+        let (id, _) = connections.add(Source::Ip([10, 0, 0, host].into()), evict);
+        Opened(id, evicted)
+    }
+
+    /// Returns a picture of the connections: `o` is open, `x` is closed.
+    fn picture(opened: &mut [Opened]) -> String {
+        let mut picture = String::new();
+        for Opened(_, evicted) in opened {
+            picture.push(if evicted.try_recv() == Err(TryRecvError::Empty) { 'o' } else { 'x' });
+        }
+        picture
+    }
+
+    #[test]
+    fn address_with_most_connections_loses_its_oldest() {
+        let mut connections = Connections::new("test", 4);
+        let mut opened = [1, 2, 2, 2, 2, 3].map(|host| open(&mut connections, host));
+        assert_eq!(picture(&mut opened), "oxxooo");
+    }
+
+    #[test]
+    fn newcomer_gets_in_if_each_address_has_one_connection() {
+        let mut connections = Connections::new("test", 3);
+        let mut opened = [2, 3, 1, 9, 0].map(|host| open(&mut connections, host));
+        assert_eq!(picture(&mut opened), "xxooo");
+    }
+
+    #[test]
+    fn address_with_most_memory_loses_its_largest_response() {
+        let mut connections = Connections::new("test", 10);
+        let mut opened = [1, 2, 2, 2, 2].map(|host| open(&mut connections, host));
+        for (Opened(id, _), sixteenths) in opened.iter().zip([7, 0, 3, 4, 3]) {
+            connections.set_memory(*id, sixteenths * MAX_MEMORY_BYTES / 16);
+        }
+        assert_eq!(picture(&mut opened), "oooxo");
+        for Opened(id, _) in opened {
+            connections.remove(id);
+        }
+        assert_eq!((connections.count, connections.memory, connections.by_source.len()), (0, 0, 0));
+    }
+
+    #[test]
+    fn response_above_the_memory_limit_is_sent() {
+        let mut connections = Connections::new("test", 10);
+        let mut opened = [open(&mut connections, 1)];
+        connections.set_memory(opened[0].0, 2 * MAX_MEMORY_BYTES);
+        assert_eq!(picture(&mut opened), "o");
+    }
+}

@@ -1,0 +1,216 @@
+//! Turns the bytes of a fuzzer into requests to the HTTP API.
+//!
+//! The paths come from the router, and their methods, parameters and bodies from `openapi.json`. So a new route is fuzzed
+//! without a change here.
+
+use std::fmt::Write;
+use std::time::Duration;
+
+use arbitrary::{Result, Unstructured};
+use chisme_cli::fuzzing::{Agent, OPENAPI, Socket, paths};
+use serde_json::{Map, Value, json};
+
+/// How long the fuzzer waits for a response. Some requests wait for the network.
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(5);
+
+/// Raw requests with these words are dropped: a check could reach other hosts, and JSON can hide the word behind a `\u`.
+const FORBIDDEN: [&[u8]; 2] = [b"check", b"\\u"];
+
+/// The target of all generated checks.
+const CHECK_TARGET: &str = "tcp://127.0.0.1:9";
+
+/// Numbers at which integer types and units of time overflow. Mutations of text rarely find them.
+const EDGES: [u64; 8] =
+    [0, 1, 1_000, 1_000_000_000, u16::MAX as u64, u32::MAX as u64, i64::MAX as u64, u64::MAX];
+
+const UNITS: [&str; 7] = ["", "ns", "ms", "s", "m", "d", "y"];
+
+/// Values that get past the parsers of names, addresses, states and switches.
+const WORDS: [&str; 7] = ["web", "n1@fuzz", "n2@fuzz", "127.0.0.1:9", "draining", "true", "a:b"];
+
+/// An agent, and what it can be asked.
+pub struct Api {
+    agent: Agent,
+    description: Value,
+    operations: Vec<Operation>,
+}
+
+/// A method of a path.
+#[derive(Debug)]
+struct Operation {
+    method: String,
+    path: String,
+    parameters: Vec<Value>,
+    /// The schema of the body. Null if there is no body.
+    body: Value,
+}
+
+impl Api {
+    /// Starts an agent.
+    ///
+    /// # Panics
+    /// If the router has a path that is not described.
+    pub fn start() -> Self {
+        let description: Value = serde_json::from_str(OPENAPI).expect("JSON");
+        let mut operations = Vec::new();
+        for path in paths() {
+            let item = &description["paths"][&path];
+            for (method, operation) in item.as_object().expect("each path is described") {
+                if method == "parameters" {
+                    continue;
+                }
+                let mut parameters = item["parameters"].as_array().cloned().unwrap_or_default();
+                parameters.extend(operation["parameters"].as_array().cloned().unwrap_or_default());
+                let body =
+                    operation["requestBody"]["content"]["application/json"]["schema"].clone();
+                let method = method.to_uppercase();
+                operations.push(Operation { method, path: path.clone(), parameters, body });
+            }
+        }
+        Self { agent: Agent::start(), description, operations }
+    }
+
+    /// Sends one request. Input that starts with a capital letter is sent as it is, and other input chooses an operation and
+    /// its values.
+    pub fn fuzz(&mut self, input: &[u8]) {
+        if input.first().is_some_and(u8::is_ascii_uppercase) {
+            if !FORBIDDEN.iter().any(|word| contains(input, word)) {
+                self.agent.request(Socket::Http, input, RESPONSE_TIMEOUT);
+            }
+            return;
+        }
+        let mut input = Unstructured::new(input);
+        let Ok(operation) = input.choose(&self.operations) else { return };
+        let Ok(request) = self.request(operation, &mut input) else { return };
+        self.agent.request(Socket::Control, request.as_bytes(), RESPONSE_TIMEOUT);
+    }
+
+    fn request(&self, operation: &Operation, input: &mut Unstructured<'_>) -> Result<String> {
+        let mut path = operation.path.clone();
+        let mut query = String::new();
+        let mut headers = String::new();
+        for parameter in &operation.parameters {
+            let name = parameter["name"].as_str().expect("a parameter has a name");
+            let place = parameter["in"].as_str().expect("a parameter has a place");
+            if place != "path" && !input.arbitrary::<bool>()? {
+                continue;
+            }
+            let value = percent_encode(&text(input)?);
+            match place {
+                "path" => path = path.replace(&format!("{{{name}}}"), &value),
+                "query" => query += &format!("{name}={value}&"),
+                "header" => headers += &format!("{name}: {value}\r\n"),
+                _ => panic!("a parameter in {place} is not supported"),
+            }
+        }
+        let body = match &operation.body {
+            Value::Null => String::new(),
+            schema => self.value(schema, input)?.to_string(),
+        };
+        let method = &operation.method;
+        let length = body.len();
+        Ok(format!(
+            "{method} {path}?{query} HTTP/1.1\r\nHost: localhost\r\n{headers}Content-Length: {length}\r\n\r\n{body}"
+        ))
+    }
+
+    /// Returns a value of the type that `schema` describes.
+    fn value(&self, schema: &Value, input: &mut Unstructured<'_>) -> Result<Value> {
+        if let Some(reference) = schema["$ref"].as_str() {
+            let schema = self.description.pointer(reference.trim_start_matches('#'));
+            return self.value(schema.expect("a valid reference"), input);
+        }
+        if let Some(choices) = schema["enum"].as_array() {
+            return input.choose(choices).cloned();
+        }
+        let kind = match &schema["type"] {
+            Value::Array(kinds) => input.choose(kinds)?,
+            kind => kind,
+        };
+        Ok(match kind.as_str() {
+            Some("null") => Value::Null,
+            Some("boolean") => json!(input.arbitrary::<bool>()?),
+            Some("integer") => json!(input.choose(&EDGES)?),
+            Some("string") => json!(text(input)?),
+            Some("array") => json!([self.value(&schema["items"], input)?]),
+            Some("object") => self.object(schema, input)?,
+            _ => panic!("this schema is not supported: {schema}"),
+        })
+    }
+
+    fn object(&self, schema: &Value, input: &mut Unstructured<'_>) -> Result<Value> {
+        let required = schema["required"].as_array().cloned().unwrap_or_default();
+        let mut object = Map::new();
+        for (name, property) in schema["properties"].as_object().into_iter().flatten() {
+            if name == "target" {
+                object.insert(name.clone(), json!(CHECK_TARGET));
+            } else if required.contains(&json!(name)) || input.arbitrary()? {
+                object.insert(name.clone(), self.value(property, input)?);
+            }
+        }
+        let others = &schema["additionalProperties"];
+        while others.is_object() && input.arbitrary()? {
+            object.insert(text(input)?, self.value(others, input)?);
+        }
+        Ok(Value::Object(object))
+    }
+}
+
+/// Returns a known word, numbers with units, or any text.
+fn text(input: &mut Unstructured<'_>) -> Result<String> {
+    let terms = match input.int_in_range(0..=4)? {
+        0 => return Ok((*input.choose(&WORDS)?).to_owned()),
+        4 => return input.arbitrary(),
+        terms => terms,
+    };
+    let mut text = String::new();
+    for _ in 0..terms {
+        text += &input.choose(&EDGES)?.to_string();
+        text += *input.choose(&UNITS)?;
+    }
+    Ok(text)
+}
+
+fn percent_encode(text: &str) -> String {
+    let mut encoded = String::new();
+    for byte in text.bytes() {
+        if byte.is_ascii_alphanumeric() || byte == b'-' {
+            encoded.push(byte.into());
+        } else {
+            write!(encoded, "%{byte:02X}").expect("a string takes everything");
+        }
+    }
+    encoded
+}
+
+fn contains(bytes: &[u8], word: &[u8]) -> bool {
+    bytes.windows(word.len()).any(|part| part.eq_ignore_ascii_case(word))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_operation_is_reached() {
+        let mut api = Api::start();
+        assert!(api.operations.len() > paths().len());
+        // Registering comes before changing and deleting.
+        api.operations.sort_by_key(|operation| {
+            (operation.path == "/v1/leave", operation.method == "DELETE", operation.method != "PUT")
+        });
+        for operation in &api.operations {
+            // All ones choose each optional parameter and field.
+            for input in [&[1; 64][..], &[]] {
+                let request = api.request(operation, &mut Unstructured::new(input));
+                let request = request.expect("any input is a request");
+                let limit = Duration::from_secs(60);
+                let status = api.agent.request(Socket::Control, request.as_bytes(), limit);
+                let status = status.unwrap_or_else(|| panic!("no response to {request}"));
+                assert!(![403, 405, 500].contains(&status), "{status} for {request}");
+                // Only the simplest request is sure to name a service that is registered.
+                assert!(status != 404 || !input.is_empty(), "{status} for {request}");
+            }
+        }
+    }
+}

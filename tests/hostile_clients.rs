@@ -1,0 +1,308 @@
+//! Clients of `--http` and `--dns` that have no cookie and no write access cannot harm the agent or its other clients.
+//!
+//! `tests/measure/readers.py` measures how long requests take under the same attacks.
+
+use std::io::{Read, Write};
+use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};
+use std::time::{Duration, Instant};
+
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use serde_json::{Value, json};
+use socket2::{Domain, Socket, Type};
+
+use crate::harness::http::Api;
+use crate::harness::{Agent, Loopback, Spec, secs, until, whenever_until};
+
+/// Only guards against a hang.
+const DEADLINE: Duration = secs(120);
+
+/// More connections than a listener keeps.
+const FLOOD: usize = 1400;
+
+/// An agent that listens for HTTP and DNS.
+struct Target {
+    loopback: Loopback,
+    agent: Agent,
+    http: SocketAddr,
+    dns: SocketAddr,
+}
+
+impl Target {
+    fn start() -> Self {
+        // The clients need more file descriptors than a shell usually grants.
+        let maximum = getrlimit(Resource::Nofile).maximum;
+        setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).expect("allowed");
+        let loopback = Loopback::new();
+        let http = SocketAddr::from((loopback.ip(1), 4780));
+        let dns = SocketAddr::from((loopback.ip(1), 8600));
+        let spec = Spec::named("n1").no_seeds().bind(&loopback.at(1));
+        let agent = spec.args(&["--http", &http.to_string(), "--dns", &dns.to_string()]);
+        Self { agent: agent.start_ready(), loopback, http, dns }
+    }
+
+    #[track_caller]
+    fn put(&self, path: &str, body: &Value) {
+        let answer = Api::of(self.agent.dir()).send("PUT", path, "", &body.to_string());
+        assert_eq!(answer.status, 200, "{answer:?}");
+    }
+
+    /// Makes lists of all services half a megabyte long, because each row repeats the tags.
+    fn publish_long_lists(&self) {
+        self.put("/v1/tags", &json!({ "a": "x".repeat(4000), "b": "x".repeat(4000) }));
+        for number in 0..64 {
+            self.put(&format!("/v1/services/s{number}"), &json!({ "port": 80 }));
+        }
+    }
+
+    /// Sends a GET request from the address with the number `host`.
+    fn send(&self, host: u8, path: &str) -> TcpStream {
+        let socket = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a descriptor");
+        socket.set_recv_buffer_size(16 * 1024).expect("a size");
+        socket.bind(&SocketAddr::from((self.loopback.ip(host), 0)).into()).expect("a free port");
+        socket.connect(&self.http.into()).expect("it listens");
+        let mut stream = TcpStream::from(socket);
+        stream.set_read_timeout(Some(DEADLINE)).expect("a time");
+        let request = format!("GET {path} HTTP/1.0\r\nHost: localhost\r\n\r\n");
+        stream.write_all(request.as_bytes()).expect("sent");
+        stream
+    }
+
+    #[track_caller]
+    fn get(&self, host: u8, path: &str) -> String {
+        read(self.send(host, path))
+    }
+
+    /// Returns a path that waits for a change of the service `web`.
+    fn blocking_query(&self) -> String {
+        let response = self.get(2, "/v1/health/service/web");
+        let index = response.lines().find_map(|line| line.strip_prefix("x-consul-index: "));
+        format!("/v1/health/service/web?index={}&wait=5m", index.expect("an index"))
+    }
+
+    /// Returns the sum of all series of a metric.
+    fn metric(&self, name: &str) -> u64 {
+        let mut sum = 0;
+        for line in Api::of(self.agent.dir()).get("/metrics").body.lines() {
+            if line.starts_with(name) {
+                let (_, value) = line.rsplit_once(' ').expect("a value");
+                sum += value.parse::<u64>().expect("a counter");
+            }
+        }
+        sum
+    }
+
+    fn evictions(&self) -> u64 {
+        self.metric("chisme_client_connections_evicted_total")
+    }
+}
+
+#[track_caller]
+fn read(mut stream: TcpStream) -> String {
+    let mut response = String::new();
+    stream.read_to_string(&mut response).expect("a response");
+    response
+}
+
+/// Returns the body of a successful response.
+#[track_caller]
+fn body(response: &str) -> Value {
+    assert!(response.starts_with("HTTP/1.0 200"), "{response:?}");
+    let (_, body) = response.split_once("\r\n\r\n").expect("a body");
+    serde_json::from_str(body).expect("complete JSON")
+}
+
+#[test]
+fn duration_that_overflows_is_a_bad_request() {
+    const OVERFLOW: &str = "18446744073709551615s1000ms";
+    let mut target = Target::start();
+    let response = target.get(2, &format!("/v1/catalog/services?wait={OVERFLOW}"));
+    assert!(response.starts_with("HTTP/1.0 400"), "{response}");
+    let check = "tcp://127.0.0.1:9";
+    for offer in [
+        json!({ "port": 80, "ttl": OVERFLOW }),
+        json!({ "port": 80, "check": { "target": check, "interval": OVERFLOW } }),
+        json!({ "port": 80, "check": { "target": check, "timeout": OVERFLOW } }),
+    ] {
+        let api = Api::of(target.agent.dir());
+        let answer = api.send("PUT", "/v1/services/web", "", &offer.to_string());
+        assert!(answer.status == 400 && answer.body.contains("a duration"), "{answer:?}");
+    }
+    let command = target.agent.run(&["wait", "--timeout", OVERFLOW]);
+    assert_eq!(command.status, Some(2), "{command}");
+    assert!(target.agent.is_running());
+}
+
+#[test]
+fn thousand_blocking_queries_wait() {
+    let target = Target::start();
+    let path = target.blocking_query();
+    let waiting: Vec<TcpStream> = (0..1000).map(|_| target.send(2, &path)).collect();
+    // Requests of one address take their turns in order, so the others wait by now.
+    body(&target.get(2, "/v1/members"));
+    target.put("/v1/services/web", &json!({ "port": 80 }));
+    for stream in waiting {
+        let mut rows = body(&read(stream));
+        if rows == json!([]) {
+            // A query ends after 20 s, which a slow machine may need to get here.
+            rows = body(&target.get(2, &path));
+        }
+        assert_eq!(rows[0]["Service"]["Port"], 80);
+    }
+    assert_eq!(target.evictions(), 0);
+}
+
+#[test]
+fn flood_of_connections_evicts_only_its_own() {
+    let target = Target::start();
+    let mut innocent = target.send(3, "/v1/events");
+    let flood: Vec<TcpStream> = (0..FLOOD).map(|_| target.send(2, "/v1/events")).collect();
+    until("the limit is reached", DEADLINE, || target.evictions() > 0);
+    // Also a probe from the address of the flood gets in.
+    for host in [2, 4] {
+        body(&target.get(host, "/v1/health"));
+        body(&target.get(host, "/v1/members"));
+    }
+    target.agent.run(&["leave"]).expect_success();
+    let mut events = String::new();
+    innocent.read_to_string(&mut events).expect("its connection is open");
+    assert!(events.contains("event: stopped"), "{events}");
+    drop(flood);
+}
+
+#[test]
+fn lists_that_nobody_reads_hold_up_no_other_client() {
+    let target = Target::start();
+    target.publish_long_lists();
+    let mut unread: Vec<TcpStream> = (0..60).map(|_| target.send(2, "/v1/prometheus")).collect();
+    for stream in &mut unread {
+        stream.read_exact(&mut [0; 12]).expect("each list has begun");
+    }
+    for host in [2, 3] {
+        let rows = body(&target.get(host, "/v1/prometheus"));
+        assert_eq!(rows.as_array().map(Vec::len), Some(64));
+    }
+}
+
+#[test]
+fn readers_run_on_no_thread_of_checks_or_leases() {
+    let target = Target::start();
+    target.publish_long_lists();
+    let before = cpu_of_main_thread(&target.agent);
+    let total_before = cpu_of_process(&target.agent);
+    // The main thread would take most of this time if it served the readers.
+    until("the readers have used half a second", DEADLINE, || {
+        body(&target.get(2, "/v1/prometheus"));
+        for _ in 0..50 {
+            assert!(ask_by_tcp(target.dns, &srv_query("s1")).len() > 100);
+        }
+        cpu_of_process(&target.agent) - total_before >= 50
+    });
+    let used = cpu_of_main_thread(&target.agent) - before;
+    assert!(used <= 2, "the main thread has used {used} ticks");
+}
+
+fn cpu_of_process(agent: &Agent) -> u64 {
+    cpu_ticks(&format!("/proc/{}/stat", agent.pid().as_raw_nonzero()))
+}
+
+fn cpu_of_main_thread(agent: &Agent) -> u64 {
+    cpu_ticks(&format!("/proc/{0}/task/{0}/stat", agent.pid().as_raw_nonzero()))
+}
+
+/// Returns the user and system time in a `stat` file, in hundredths of a second.
+fn cpu_ticks(path: &str) -> u64 {
+    let stat = std::fs::read_to_string(path).expect("the process is there");
+    let (_, fields) = stat.rsplit_once(") ").expect("a name in parentheses");
+    let times = fields.split(' ').skip(11).take(2);
+    times.map(|ticks| ticks.parse::<u64>().expect("a number")).sum()
+}
+
+#[test]
+fn check_that_a_frozen_agent_reads_late_does_not_fail() {
+    let target = Target::start();
+    let service = TcpListener::bind((target.loopback.ip(1), 0)).expect("a free port");
+    let url = format!("http://{}/", service.local_addr().expect("bound"));
+    let check = json!({ "target": url, "interval": "6s", "timeout": "3s" });
+    target.put("/v1/services/web", &json!({ "port": 80, "check": check }));
+
+    let (mut request, _) = service.accept().expect("a check");
+    target.agent.freeze();
+    let status = || Api::of(target.agent.dir()).get("/v1/services").json();
+    whenever_until("the timeout passes", Duration::from_millis(3200), || true);
+    target.agent.thaw();
+    // The agent has run since, and has seen that the time has passed.
+    assert_eq!(status()[0]["service"]["status"], "starting");
+    _ = request.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n");
+    target.agent.expect_log(&["the service web "], DEADLINE);
+    let log = target.agent.log();
+    let first = log.lines().find(|line| line.contains("the service web ")).expect("a result");
+    assert!(first.contains("the service web works"), "{log}");
+}
+
+fn srv_query(service: &str) -> Vec<u8> {
+    let mut query = vec![0, 7, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0];
+    for label in [service, "service", "chisme", "internal"] {
+        query.push(u8::try_from(label.len()).expect("short"));
+        query.extend_from_slice(label.as_bytes());
+    }
+    query.extend_from_slice(&[0, 0, 33, 0, 1]);
+    query
+}
+
+fn ask_by_tcp(server: SocketAddr, query: &[u8]) -> Vec<u8> {
+    let mut stream = TcpStream::connect(server).expect("it listens");
+    let mut length = u16::try_from(query.len()).expect("short").to_be_bytes();
+    stream.write_all(&[&length, query].concat()).expect("sent");
+    stream.read_exact(&mut length).expect("a response");
+    let mut response = vec![0; u16::from_be_bytes(length).into()];
+    stream.read_exact(&mut response).expect("a response");
+    response
+}
+
+fn udp_client(from: IpAddr, server: SocketAddr) -> UdpSocket {
+    let client = UdpSocket::bind((from, 0)).expect("a free port");
+    client.connect(server).expect("an address");
+    client.set_read_timeout(Some(DEADLINE)).expect("a time");
+    client
+}
+
+fn ask_by_udp(client: &UdpSocket, query: &[u8]) -> Vec<u8> {
+    client.send(query).expect("sent");
+    let mut response = [0; 1500];
+    let length = client.recv(&mut response).expect("a response");
+    response[..length].to_vec()
+}
+
+fn is_truncated(response: &[u8]) -> bool {
+    response[2] & 0b10 != 0
+}
+
+#[test]
+fn forged_dns_queries_are_not_amplified_beyond_the_rate_limit() {
+    const BYTES_PER_SECOND: u64 = 64 * 1024;
+    let target = Target::start();
+    // The response repeats the name, so a long one reaches the limit with few queries.
+    let service = "w".repeat(60);
+    target.put(&format!("/v1/services/{service}"), &json!({ "port": 80 }));
+    let query = srv_query(&service);
+    let victim = udp_client(target.loopback.ip(2).into(), target.dns);
+    let started = Instant::now();
+    let mut amplified = 0;
+    let mut truncated = 0;
+    while truncated < 1000 {
+        let response = ask_by_udp(&victim, &query);
+        if is_truncated(&response) {
+            assert!(response.len() <= query.len());
+            truncated += 1;
+        } else {
+            amplified += response.len() as u64;
+        }
+        let windows = started.elapsed().as_secs() + 2;
+        assert!(amplified <= windows * (BYTES_PER_SECOND + 512), "{amplified} bytes");
+        assert!(started.elapsed() < DEADLINE, "the limit is not reached");
+    }
+    assert_eq!(target.metric("chisme_dns_rate_limited_total"), 1000);
+    let other = udp_client(target.loopback.ip(3).into(), target.dns);
+    assert!(!is_truncated(&ask_by_udp(&other, &query)), "other addresses are not limited");
+    assert_eq!(ask_by_tcp(target.dns, &query)[7], 1, "TCP has the record");
+}
