@@ -10,6 +10,7 @@ use tempfile::TempDir;
 
 use crate::harness::cli::CHISME;
 use crate::harness::http::Api;
+use crate::harness::pause::run_with_pause;
 use crate::harness::run::clean;
 use crate::harness::{Agent, Loopback, Run, Spec, chisme, secs, until, write_private as write};
 
@@ -83,7 +84,10 @@ fn earlier_cookie_opens_datagrams_until_it_is_revoked() {
     until("the crash is seen", secs(10), || first.view().len() == 1);
     write(Path::new(&file("last")), &"77".repeat(32));
     let refused = first.run(&others[..3]);
-    assert!(refused.stderr.contains("may only be cut off: n3@chisme.test"), "{refused}");
+    assert!(
+        refused.stderr.contains("may only be partitioned or restarting: n3@chisme.test"),
+        "{refused}"
+    );
     first.run(&others).expect_success();
     let rotate = ["keys", "rotate", "--cookie-file", &file("last"), "--without-missing"];
     let printed = first.run(&rotate).expect_success();
@@ -134,7 +138,7 @@ impl Keepers {
 fn one_command_changes_the_cookie_of_all_agents() {
     let mut keepers = Keepers::start();
     keepers.agents[2].leave();
-    let printed = keepers.agents[0].run(&["keys", "rotate"]).expect_success();
+    let printed = keepers.agents[0].run(&["keys", "rotate", "--without-missing"]).expect_success();
     for step in ["accept the new key", "seal with the new key", "reject all other keys"] {
         assert!(printed.contains(&format!("all 2 members {step}")), "{printed}");
     }
@@ -212,6 +216,100 @@ fn old_cookie_stays_if_a_member_is_lost() {
     assert!(done.succeeded() && done.stderr.contains("going on without them"), "{done}");
     assert_ne!(saved(), before);
     lost.thaw();
+}
+
+#[test]
+fn key_changes_wait_for_a_member_that_is_restarting() {
+    let mut keepers = Keepers::start();
+    keepers.agents[2].leave();
+    keepers.agents[0].expect_view(&["n2@chisme.test"], secs(10));
+    let failed = keepers.agents[0].run(&["keys", "rotate", "--timeout", "1s"]);
+    assert!(failed.status == Some(1) && failed.stderr.contains("missing: n3"), "{failed}");
+    assert!(failed.stderr.contains("the old key stays in use"), "{failed}");
+    let failed = keepers.agents[0].run(&["keys", "revoke", "--others"]);
+    assert!(failed.status == Some(1) && failed.stderr.contains("restarting: n3"), "{failed}");
+    keepers.spec(3).start_ready().expect_view(&["n1@chisme.test", "n2@chisme.test"], secs(10));
+}
+
+#[test]
+fn member_that_returns_during_a_rotation_gets_the_new_cookie() {
+    let mut keepers = Keepers::start();
+    keepers.agents[2].leave();
+    let mut restarted = None;
+    let rotated = run_with_pause(&keepers.agents[0], &["keys", "rotate"], "\"accept\"", || {
+        restarted = Some(keepers.spec(3).start_ready());
+    });
+    assert!(rotated.expect_success().contains("all 3 members reject all other keys"));
+    let saved = |host| fs::read_to_string(keepers.file(host)).expect("it is there");
+    assert_eq!(saved(3), saved(1));
+}
+
+/// The accepted key is only in memory, so the member starts again without it.
+#[test]
+fn rotation_fails_if_a_restart_locks_a_member_out() {
+    let mut keepers = Keepers::start();
+    let mut third = keepers.agents.remove(2);
+    let first = &keepers.agents[0];
+    let failed = run_with_pause(first, &["keys", "rotate", "--timeout", "1s"], "\"seal\"", || {
+        third.leave();
+    });
+    assert_eq!(failed.status, Some(1), "{failed}");
+    for part in ["seal with the new key; missing: n3", "locked out", "chisme keys revoke --others"]
+    {
+        assert!(failed.stderr.contains(part), "{failed}");
+    }
+
+    // The advice of the error works.
+    fs::copy(keepers.file(1), keepers.file(3)).expect("it is there");
+    let _restarted = keepers.spec(3).start_ready();
+    first.expect_view(&["n2@chisme.test", "n3@chisme.test"], secs(10));
+    first.run(&["keys", "revoke", "--others"]).expect_success();
+}
+
+#[test]
+fn rotation_fails_if_a_member_crashes_before_the_last_step() {
+    let mut keepers = Keepers::start();
+    let mut third = keepers.agents.remove(2);
+    let first = &keepers.agents[0];
+    let failed = run_with_pause(first, &["keys", "rotate", "--timeout", "1s"], "\"only\"", || {
+        third.crash();
+        first.expect_view(&["n2@chisme.test"], secs(20));
+    });
+    assert!(failed.status == Some(1) && failed.stderr.contains("missing: n3"), "{failed}");
+}
+
+#[test]
+fn rotation_fails_if_a_member_joins_and_leaves_between_two_steps() {
+    let keepers = Keepers::start();
+    let first = &keepers.agents[0];
+    write(&keepers.file(4), &"0d".repeat(32));
+    let failed = run_with_pause(first, &["keys", "rotate", "--timeout", "1s"], "\"seal\"", || {
+        let mut fourth = keepers.spec(4).start_ready();
+        first.expect("up", &fourth.name, secs(10));
+        fourth.leave();
+    });
+    assert!(failed.status == Some(1) && failed.stderr.contains("missing: n4"), "{failed}");
+}
+
+#[test]
+fn revocation_fails_if_a_member_leaves_meanwhile() {
+    let mut keepers = Keepers::start();
+    let mut third = keepers.agents.remove(2);
+    let revoke = ["keys", "revoke", "--others"];
+    let failed = run_with_pause(&keepers.agents[0], &revoke, "\"only\"", || third.leave());
+    assert!(failed.status == Some(1) && failed.stderr.contains("confirmed it: n3"), "{failed}");
+}
+
+#[test]
+fn agent_that_has_not_joined_refuses_a_rotation() {
+    let (loopback, dir) = (Loopback::new(), TempDir::new().expect("a directory"));
+    let keepers = Keepers { loopback, dir, agents: Vec::new() };
+    write(&keepers.file(2), &"0d".repeat(32));
+    let alone = keepers.spec(2).start_ready();
+    until("it has resolved its seed", secs(10), || alone.status()["unanswered"] == 1);
+    let failed = alone.run(&["keys", "rotate"]);
+    assert!(failed.status == Some(1) && failed.stderr.contains("no seed answers"), "{failed}");
+    alone.run(&["keys", "rotate", "--without-missing"]).expect_success();
 }
 
 #[test]

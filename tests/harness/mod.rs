@@ -18,6 +18,7 @@
 //! | `browser` | Chromium, and what a page in it shows |
 //! | `run` | a command that ends: its output and exit status |
 //! | `cli` | client commands of `chisme` |
+//! | `pause` | a client command that stops before one of its requests |
 //! | `wait` | conditions with a deadline |
 //! | `needs` | checks of the tools that a test needs |
 
@@ -33,6 +34,7 @@ pub(crate) mod http;
 pub(crate) mod loopback;
 pub(crate) mod needs;
 pub(crate) mod net;
+pub(crate) mod pause;
 pub(crate) mod program;
 pub(crate) mod relay;
 pub(crate) mod run;

@@ -27,6 +27,9 @@ pub struct Member {
     /// Whether it is suspected, but the kernel of its host answers: its process is frozen.
     #[serde(default)]
     pub busy: bool,
+    /// Whether it is shown as left because a user has removed it. Written only if true.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub forgotten: bool,
     /// The addresses that it advertises, IPv4 first.
     pub addrs: Vec<SocketAddr>,
     /// `ipv4`, `ipv6`, `dual` or `none`.
@@ -113,6 +116,7 @@ impl Member {
             name: member.name.to_string(),
             state: member.state.to_string(),
             busy: member.is_busy,
+            forgotten: member.is_forgotten,
             addrs: member.endpoints.iter().collect(),
             family: member.family().to_owned(),
             since: humantime::format_rfc3339_millis(member.since).to_string(),
@@ -160,6 +164,7 @@ impl TryFrom<Member> for crate::Member {
         Ok(Self {
             state,
             is_busy: form.busy,
+            is_forgotten: form.forgotten,
             is_local: form.local,
             record: Arc::new(record),
             ..member

@@ -22,6 +22,8 @@ pub struct Member {
     pub state: MemberState,
     /// Whether it is suspected, but the kernel of its host answers: its process is frozen, and probably comes back.
     pub is_busy: bool,
+    /// Whether it is shown as left because a user has removed it, and not because it announced its exit.
+    pub is_forgotten: bool,
     /// The session, which differs for each start of its process. The greater one has started later.
     pub session: Session,
     /// The addresses that it advertises.
@@ -42,6 +44,7 @@ impl Member {
             name: view.name,
             state: view.state,
             is_busy: view.is_busy,
+            is_forgotten: view.is_forgotten,
             session: view.session,
             endpoints: view.endpoints,
             since,
@@ -72,6 +75,7 @@ impl Member {
             name: NodeName::parse(name).unwrap_or_else(|error| panic!("{error}")),
             state: MemberState::Alive,
             is_busy: false,
+            is_forgotten: false,
             session: Session::new(unix_millis, 0),
             endpoints: Endpoints::default(),
             since: SystemTime::UNIX_EPOCH + Duration::from_millis(unix_millis),

@@ -11,8 +11,9 @@ use clap::Subcommand;
 pub(crate) enum KeysCommand {
     /// Change the cookie of the whole cluster: add a key, use it, and reject all others.
     ///
-    /// Each step waits until all members have confirmed it. If a member is down or does not accept the new key, the old
-    /// one stays in use. The members save the new cookie in their cookie files. Those that cannot are listed at the end.
+    /// Each step waits until all members have confirmed it, including those that are down or left in the last minute. If
+    /// one does not confirm, the command fails and says what to do. The members save the new cookie in their cookie files.
+    /// Those that cannot are listed at the end.
     #[command(after_help = "Examples:\n  chisme keys rotate\n  \
         chisme cookie --output new && chisme keys rotate --cookie-file new")]
     Rotate {
@@ -22,7 +23,7 @@ pub(crate) enum KeysCommand {
         /// How long each step may take. Members that do not answer are waited for at least 5 seconds.
         #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = super::values::duration)]
         timeout: Duration,
-        /// Go on without members that are down or do not confirm a step in time. They need the new cookie to come back.
+        /// Go on without members that are down, have just left, or do not confirm a step in time. They need the new cookie to come back.
         #[arg(long)]
         without_missing: bool,
     },
@@ -44,7 +45,7 @@ pub(crate) enum KeysCommand {
         /// Reject all keys but the one that all members seal with.
         #[arg(long, conflicts_with = "key")]
         others: bool,
-        /// Go on although members are down. They need another cookie to come back.
+        /// Go on although members are down or have just left. They need another cookie to come back.
         #[arg(long)]
         without_missing: bool,
     },

@@ -5,11 +5,12 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use chisme::{KeyId, MemberState};
+use chisme::KeyId;
 use chisme_terminal::{UsageError, complain, out};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
+use super::roster::Roster;
 use crate::api::client::{Client, ClientError};
 use crate::api::wire::{KeyRow, KeyStep, MemberKeysRow};
 
@@ -110,15 +111,15 @@ pub(crate) async fn revoke(
     without_missing: bool,
 ) -> anyhow::Result<ExitCode> {
     let key = key.to_string();
-    if !without_missing {
-        expect_nobody_down(client).await?;
-    }
+    let mut roster = Roster::read(client, without_missing).await?;
+    roster.expect_all_up(client).await?;
     let members = client.revoke_key(&key).await.map_err(wrong)?;
     let mut unsaved = Vec::new();
     for row in members.iter().filter(|row| !row.saved) {
         unsaved.push(row.name.clone());
     }
     warn_of_next_start(&unsaved);
+    let members = roster.complete(client, members).await?;
     report_away(client, "still use the keys that they had").await?;
     let mut unconfirmed = Vec::new();
     for row in &members {
@@ -138,9 +139,8 @@ pub(crate) async fn revoke_others(
     client: &Client,
     without_missing: bool,
 ) -> anyhow::Result<ExitCode> {
-    if !without_missing {
-        expect_nobody_down(client).await?;
-    }
+    let mut roster = Roster::read(client, without_missing).await?;
+    roster.expect_all_up(client).await?;
     let before = client.keys().await?;
     let own_keys = client.status().await?.keys;
     let key = own_keys.into_iter().find(|key| key.seals).context("the agent has no key")?.key;
@@ -155,6 +155,7 @@ pub(crate) async fn revoke_others(
     let members = take_step(client, &key, KeyStep::Only).await?;
     let unsaved = seal_until_saved(client, &before, &key).await?;
     warn_of_next_start(&unsaved);
+    let members = roster.complete(client, members).await?;
     report_away(client, NEED_COOKIE).await?;
     Ok(confirmed(&without(&members, KeyStep::Only, &key, Silent::Counted), members.len()))
 }
@@ -227,29 +228,6 @@ pub(super) fn without(
     found
 }
 
-/// Returns the members that are down.
-pub(super) async fn down(client: &Client) -> Result<BTreeSet<String>, ClientError> {
-    let mut down = BTreeSet::new();
-    for member in client.members().await? {
-        if member.state == MemberState::Down {
-            down.insert(member.name.to_string());
-        }
-    }
-    Ok(down)
-}
-
-/// Fails if members are down. They may only be cut off, and use a key that the others are about to reject.
-async fn expect_nobody_down(client: &Client) -> anyhow::Result<()> {
-    let down: Vec<String> = down(client).await?.into_iter().collect();
-    if down.is_empty() {
-        return Ok(());
-    }
-    bail!(
-        "these members are down, and may only be cut off: {} (bring them back, `chisme forget` those that are gone for good, or add --without-missing)",
-        names(&down)
-    );
-}
-
 /// Makes all members seal with the new key until those that had saved the old cookie have saved the new one. Before, they need
 /// the old one to come back after a crash. Returns the members that have not saved it.
 pub(super) async fn seal_until_saved(
@@ -317,7 +295,7 @@ fn confirmed(missing: &[String], members: usize) -> ExitCode {
         return ExitCode::SUCCESS;
     }
     complain(&format!(
-        "{} of {members} members have not confirmed it: {}",
+        "{} of {members} members have not confirmed it: {} (a member that restarted with a revoked cookie is locked out: give it the current cookie and restart it. `chisme keys` shows the keys of the members that are up)",
         missing.len(),
         names(missing)
     ));

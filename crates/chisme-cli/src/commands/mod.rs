@@ -7,6 +7,7 @@ mod members;
 mod messages;
 mod reader;
 mod report;
+mod roster;
 mod rotate;
 mod run;
 pub(crate) mod services;

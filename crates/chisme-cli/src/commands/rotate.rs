@@ -3,7 +3,6 @@
 //! First all members accept the new key, then they seal with it, and then they reject all others. Each step waits for the
 //! one before, because members must always understand each other.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -13,12 +12,16 @@ use chisme_terminal::{UsageError, complain, out};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::keys::{
-    NEED_COOKIE, PAUSE, Silent, down, expect_no_refusal, names, report_away, seal_until_saved,
-    take_step, warn_of_silent, warn_of_unsaved, without, wrong,
+    NEED_COOKIE, PAUSE, Silent, expect_no_refusal, names, report_away, seal_until_saved, take_step,
+    warn_of_silent, warn_of_unsaved, without, wrong,
 };
+use super::roster::{MISSING_ADVICE, Roster};
 use crate::api::client::Client;
 use crate::api::wire::{KeyStep, MemberKeysRow};
 use crate::cookie::{self, CookieText};
+
+/// What to do about members that are missing after the others have switched to the new key.
+const LOCKED_OUT_ADVICE: &str = "the other members use the new cookie now, so a member that starts with the old one is locked out. Give each missing member the new cookie, from --cookie-file or from the cookie file of this agent, and restart it. Then run `chisme keys revoke --others`";
 
 /// A change from the old key to a new one.
 struct Rotation {
@@ -29,8 +32,8 @@ struct Rotation {
     timeout: Duration,
     /// Whether the next step follows even if members have not confirmed this one.
     without_missing: bool,
-    /// The members that nobody waits for.
-    given_up: BTreeSet<String>,
+    /// The members that must confirm each step.
+    roster: Roster,
 }
 
 /// `chisme keys rotate`
@@ -44,7 +47,7 @@ pub(crate) async fn rotate(
         Some(file) => Some(read_cookie(file)?),
         None => None,
     };
-    let given_up = if without_missing { down(&client).await? } else { BTreeSet::new() };
+    let roster = Roster::read(&client, without_missing).await?;
     let before = client.keys().await?;
     let own = client.status().await?.name;
     let has_saved_own = before.iter().any(|row| row.name == own && row.saved);
@@ -58,7 +61,7 @@ pub(crate) async fn rotate(
     let added = client.add_key(cookie).await.map_err(wrong)?;
     let timeout = timeout.min(super::LONGEST_WAIT);
     let key = added.key;
-    let rotation = Rotation { client, key, timeout, without_missing, given_up };
+    let mut rotation = Rotation { client, key, timeout, without_missing, roster };
     expect_no_refusal(&added.members, &rotation.key, KeyStep::Accept)?;
     rotation.until_taken(KeyStep::Accept).await.context("the old key stays in use")?;
     rotation.until_taken(KeyStep::Seal).await?;
@@ -86,7 +89,7 @@ fn read_cookie(file: &Path) -> Result<CookieText, UsageError> {
 
 impl Rotation {
     /// Asks all members to take a step until they have confirmed it.
-    async fn until_taken(&self, step: KeyStep) -> anyhow::Result<()> {
+    async fn until_taken(&mut self, step: KeyStep) -> anyhow::Result<()> {
         let what = match step {
             KeyStep::Accept => "accept the new key",
             KeyStep::Seal => "seal with the new key",
@@ -103,16 +106,17 @@ impl Rotation {
                 return Ok(());
             }
             let done = all - missing.len();
-            let missing = names(&missing);
-            let state = format!("{}: {done} of {all} members {what}; missing: {missing}", self.key);
+            let listed = names(&missing);
+            let state = format!("{}: {done} of {all} members {what}; missing: {listed}", self.key);
             if Instant::now() >= end {
                 if self.without_missing {
                     complain(&format!("{state} (going on without them)"));
+                    self.roster.skip(missing);
                     return Ok(());
                 }
-                bail!(
-                    "{state} (bring them back, then repeat the command; `chisme forget NAME` if a host is gone for good; or add --without-missing, and they need the new cookie to come back)"
-                );
+                let advice =
+                    if step == KeyStep::Accept { MISSING_ADVICE } else { LOCKED_OUT_ADVICE };
+                bail!("{state} ({advice})");
             }
             if printed != state {
                 complain(&state);
@@ -126,15 +130,9 @@ impl Rotation {
         }
     }
 
-    /// Asks all members to take a step. Returns them with their keys.
-    async fn ask(&self, step: KeyStep) -> anyhow::Result<Vec<MemberKeysRow>> {
-        let mut members = take_step(&self.client, &self.key, step).await?;
-        if step == KeyStep::Accept {
-            // A member that is cut off counts as down, but it still runs, and would not understand the others any more.
-            for name in down(&self.client).await?.difference(&self.given_up) {
-                members.push(MemberKeysRow { name: name.clone(), keys: None, saved: false });
-            }
-        }
-        Ok(members)
+    /// Asks all members to take a step. Returns the expected members with their keys.
+    async fn ask(&mut self, step: KeyStep) -> anyhow::Result<Vec<MemberKeysRow>> {
+        let members = take_step(&self.client, &self.key, step).await?;
+        Ok(self.roster.complete(&self.client, members).await?)
     }
 }

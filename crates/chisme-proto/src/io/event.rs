@@ -22,6 +22,8 @@ pub struct MemberView {
     pub endpoints: Endpoints,
     /// Whether it is suspected, and the kernel of its host answers this node: the process is busy, and may come back.
     pub is_busy: bool,
+    /// Whether it is shown as left because a user has removed it, and not because it announced its exit.
+    pub is_forgotten: bool,
     /// Since when it is up, down or left. A suspicion does not change that.
     pub since: Instant,
     /// Its tags and services. Empty unless it is up.
@@ -37,6 +39,7 @@ impl MemberView {
             session,
             endpoints,
             is_busy: false,
+            is_forgotten: false,
             since: Instant::default(),
             record: Record::nothing(),
         }

@@ -1,0 +1,63 @@
+//! Pauses a client command between two of its requests, so that a test can inject a fault at an exact step.
+
+use std::io::{Read, Write};
+use std::net::Shutdown;
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::time::Duration;
+use std::{fs, io, thread};
+
+use tempfile::TempDir;
+
+use super::{Agent, Run, chisme};
+
+/// Runs a client command through a proxy for the control socket of `agent`. Calls `fault` before the first request that
+/// contains `marker` reaches the agent.
+#[track_caller]
+pub(crate) fn run_with_pause(
+    agent: &Agent,
+    arguments: &[&str],
+    marker: &str,
+    fault: impl FnOnce(),
+) -> Run {
+    let dir = TempDir::with_prefix("chisme").expect("a directory");
+    let description = format!("{}.json", agent.name);
+    fs::copy(agent.dir().join(&description), dir.path().join(&description)).expect("it runs");
+    let socket = format!("{}.sock", agent.name);
+    let proxy = UnixListener::bind(dir.path().join(&socket)).expect("the directory is ours");
+    proxy.set_nonblocking(true).expect("a socket");
+
+    let mut fault = Some(fault);
+    let run = thread::scope(|scope| {
+        let command = scope.spawn(|| chisme(dir.path(), arguments));
+        while !command.is_finished() {
+            let Ok((client, _)) = proxy.accept() else {
+                thread::park_timeout(Duration::from_millis(2));
+                continue;
+            };
+            let server = UnixStream::connect(agent.dir().join(&socket)).expect("it runs");
+            forward(&client, &server, |request| {
+                if let Some(fault) = fault.take_if(|_| request.contains(marker)) {
+                    fault();
+                }
+            });
+        }
+        command.join().expect("the command ends")
+    });
+    assert!(fault.is_none(), "no request contained {marker}: {run}");
+    run
+}
+
+/// Forwards one connection until the client closes it. `inspect` sees the request so far before the server does.
+fn forward(mut client: &UnixStream, mut server: &UnixStream, mut inspect: impl FnMut(&str)) {
+    let mut answers = server.try_clone().expect("a second handle");
+    let mut to_client = client.try_clone().expect("a second handle");
+    thread::spawn(move || io::copy(&mut answers, &mut to_client));
+    let mut request = String::new();
+    let mut buffer = [0; 4096];
+    while let Ok(len @ 1..) = client.read(&mut buffer) {
+        request += &String::from_utf8_lossy(&buffer[..len]);
+        inspect(&request);
+        server.write_all(&buffer[..len]).expect("the agent reads");
+    }
+    _ = server.shutdown(Shutdown::Both);
+}
