@@ -141,7 +141,7 @@ fn sighup_refuses_half_a_file() {
     assert_eq!((&status["keys"][0]["encrypts"], &status["seeds"][0]), (&true.into(), &().into()));
     write(&path, &lines.concat().replace("true", "false"));
     agent.signal(Signal::HUP);
-    agent.expect_log(&["encrypted no longer"], secs(5));
+    agent.expect_log(&["no longer encrypted"], secs(5));
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::any::TypeId;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use chisme::ServiceStatus;
+use chisme::{Encryption, ServiceStatus};
 use chisme_terminal::{UsageError, system};
 use clap::{Arg, ArgAction};
 use serde::Deserialize;
@@ -150,6 +150,10 @@ fn texts(value: &DeValue<'_>, setting: &Arg) -> Result<Vec<String>, &'static str
     if let Some(text) = value.as_str() {
         return Ok(vec![text.to_owned()]);
     }
+    if kind == TypeId::of::<Encryption>() {
+        let flag = value.as_bool().ok_or("expected true, false or \"required\"")?;
+        return Ok(vec![flag.to_string()]);
+    }
     // For a text such as a cookie, a number would be ambiguous: 1_000 is 1000.
     if kind == TypeId::of::<usize>() {
         let number = value.as_integer().ok_or("expected a whole number")?;
@@ -245,7 +249,8 @@ mod tests {
         for (text, start) in [
             ("\nconnect = 7", "line 2, `connect`: expected a string or a list of strings"),
             ("sname = 7", "line 1, `sname`: expected a string"),
-            ("encrypt = 'yes'", "line 1, `encrypt`: expected true or false"),
+            ("lifelines = 'yes'", "line 1, `lifelines`: expected true or false"),
+            ("encrypt = 1", "line 1, `encrypt`: expected true, false or \"required\""),
             ("connect = []", "line 1, `connect`: the list is empty"),
             ("sname = ", "line 1: "),
         ] {

@@ -7,8 +7,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use chisme_proto::{
-    ClusterName, Command, Config, Contact, Cookie, Endpoints, Identity, Input, Instant, KeyRing,
-    Node, NodeName, Output, RequestId, Session, StretchedCookie,
+    ClusterName, Command, Config, Contact, Cookie, Encryption, Endpoints, Identity, Input, Instant,
+    KeyRing, Node, NodeName, Output, RequestId, Session, StretchedCookie,
 };
 use divan::Bencher;
 use ring::hmac;
@@ -45,7 +45,8 @@ fn unknown_key(bencher: Bencher<'_, '_>, len: usize) {
 fn ping_and_ack(bencher: Bencher<'_, '_>, kind: &str) {
     let mut pair = Pair::joined();
     for (_, node) in &mut pair.nodes {
-        node.handle_input(Input::Command(Command::Encrypt(kind == "encrypted")), pair.now);
+        let encryption = if kind == "encrypted" { Encryption::On } else { Encryption::Off };
+        node.handle_input(Input::Command(Command::Encrypt(encryption)), pair.now);
     }
     bencher.bench_local(|| {
         let before = pair.carried;

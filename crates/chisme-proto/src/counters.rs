@@ -24,6 +24,8 @@ numbered! {
         OverLimit = 7 "over_limit",
         /// From an address outside of the allowed networks, or with one.
         NotAllowed = 8 "not_allowed",
+        /// Authentic, but not encrypted, and this node requires encryption.
+        Unencrypted = 9 "unencrypted",
     }
 }
 
@@ -61,7 +63,7 @@ counters! {
     bytes_received,
     /// Datagrams that were authenticated and understood.
     datagrams_accepted,
-    /// Datagrams that were authenticated and not encrypted.
+    /// Datagrams that were accepted without encryption.
     unencrypted,
     /// Datagrams of a kind that this version does not know.
     unknown_kinds,

@@ -1,7 +1,7 @@
 //! Nodes that cannot join. A node with a wrong key gets no answer; any other rejection contains a reason.
 
 use chisme_proto::{
-    ClusterName, Command, ContactResult, Cookie, Event, KeyRing, Refusal, Rejection,
+    ClusterName, Command, ContactResult, Cookie, Encryption, Event, KeyRing, Refusal, Rejection,
     StretchedCookie, VersionRange,
 };
 use chisme_sim::{Cluster, Setup, few_seeds, keys, secs, seeds};
@@ -232,16 +232,16 @@ fn cookie_change_loses_no_member() {
     }
 }
 
-/// The members encrypt one after the other, and later stop it in the same way.
+/// The members change one after the other: first they encrypt, then they require it, and then they go back.
 #[test]
 fn change_of_encryption_loses_no_member() {
     for seed in seeds(5) {
         let mut cluster = Cluster::of(5, seed);
         cluster.expect_complete_within(secs(5));
         let since = cluster.now();
-        for encrypts in [true, false] {
+        for encryption in [Encryption::On, Encryption::Required, Encryption::On, Encryption::Off] {
             for label in cluster.running() {
-                cluster.command(&label, Command::Encrypt(encrypts));
+                cluster.command(&label, Command::Encrypt(encryption));
                 cluster.run_for(secs(5));
             }
         }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use chisme_proto::{Cookie, KeyChange, KeyId, KeyRing, MemberKeys, NodeName};
+use chisme_proto::{Cookie, Encryption, KeyChange, KeyId, KeyRing, MemberKeys, NodeName};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
@@ -72,9 +72,9 @@ impl Cluster {
         self.request(Request::SetKeys(Box::new(keys))).await
     }
 
-    /// Encrypts all datagrams from now on, or only authenticates them. Other nodes read both kinds.
-    pub async fn set_encryption(&self, encrypt: bool) -> Result<(), Stopped> {
-        self.request(Request::Encrypt(encrypt)).await
+    /// Changes the encryption setting of this node. [`Encryption`] has the order in which a running cluster can change.
+    pub async fn set_encryption(&self, encryption: Encryption) -> Result<(), Stopped> {
+        self.request(Request::Encrypt(encryption)).await
     }
 
     /// Returns the id of the key that is derived from `cookie` in this cluster.

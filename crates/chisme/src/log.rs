@@ -87,6 +87,10 @@ fn rejected(from: std::net::SocketAddr, reason: Rejection, count: u64) {
             %from, %reason, count,
             "{count} {noun} from {ip}, which is outside of the allowed networks"
         ),
+        Rejection::Unencrypted => tracing::warn!(
+            %from, %reason, count,
+            "{count} {noun} from {ip} without encryption, which this node requires: enable encryption on the sender"
+        ),
         _ => tracing::warn!(
             %from, %reason, count,
             "{count} {noun} from {ip} are not of this protocol or damaged"

@@ -114,7 +114,7 @@ async fn report(seeds: Vec<SocketAddr>) {
             tracing::warn!(
                 target: "chisme::seed", addresses, %seed,
                 "no seed answers, but this one accepts TCP: different cookie or cluster name, or \
-                 its port is open for TCP only. Containers publish both: -p 4747:4747/udp -p 4747:4747"
+                 it requires encryption, or its port is open for TCP only. Containers publish both: -p 4747:4747/udp -p 4747:4747"
             );
             return;
         }

@@ -10,8 +10,8 @@ use arbitrary::Arbitrary;
 use chacha20poly1305::aead::AeadInOut;
 use chacha20poly1305::{XChaCha20Poly1305, XNonce};
 use chisme_proto::{
-    ClusterName, Command, Config, Contact, Cookie, Endpoints, Event, Identity, Input, Instant,
-    KeyChange, KeyRing, Node, NodeName, Output, RequestId, Session, StretchedCookie,
+    ClusterName, Command, Config, Contact, Cookie, Encryption, Endpoints, Event, Identity, Input,
+    Instant, KeyChange, KeyRing, Node, NodeName, Output, RequestId, Session, StretchedCookie,
 };
 use hkdf::Hkdf;
 use hmac::{Hmac, KeyInit, Mac};
@@ -72,8 +72,8 @@ pub enum Wish {
     Connect(u8),
     /// Ping a member.
     Ping(u8),
-    /// Encrypt, or do not.
-    Encrypt(bool),
+    /// Change the encryption setting.
+    Encrypt(u8),
     /// Follow which members answer.
     Follow,
     /// The clock of this host is set.
@@ -234,7 +234,9 @@ impl Wish {
                 Command::Connect { request, contacts }
             }
             Self::Ping(number) => Command::Ping { request, name: name(number % NAMES) },
-            Self::Encrypt(encrypt) => Command::Encrypt(*encrypt),
+            Self::Encrypt(n) => {
+                Command::Encrypt(Encryption::ALL[usize::from(*n) % Encryption::ALL.len()])
+            }
             Self::Follow => Command::FollowContacts,
             Self::Clock(millis) => Command::SetClock(*millis),
             Self::Seeds => Command::ResolveSeeds,

@@ -385,7 +385,7 @@ fn builder(settings: &Settings, record: &Record, cookies: &Cookies) -> Builder {
         .resolver(ResolverSettings::with_nameservers(args.dns_server.clone()))
         .detector(args.preset.detector())
         .lifelines(args.lifelines)
-        .encrypt(args.encrypt);
+        .encryption(args.encrypt);
     if let Some(members) = args.max_members {
         builder = builder.max_members(members);
     }

@@ -3,19 +3,22 @@
 use std::collections::VecDeque;
 use std::time::{Duration, SystemTime};
 
-use chisme::Event;
-use chisme::proto::Rejection;
+use chisme::{Encryption, Event, Rejection};
 
 use crate::api::wire::{EventKind, Notice, StatusReport, rfc3339};
 
 /// The maximum number of notices of one kind. Beyond it, the oldest one is removed.
 const MAX_NOTICES_PER_KIND: usize = 8;
 
-/// For how long datagrams that failed authentication are a problem of the present.
+/// How long rejected datagrams of a misconfigured node count as a current problem.
 const RECENT: Duration = Duration::from_secs(60);
 
 /// The hint for a node that may have another cookie or cluster name.
 pub(crate) const WRONG_KEY_HINT: &str = "different cookie or cluster name?";
+
+/// The hint for plain datagrams that arrive at a node with `--encrypt required`.
+pub(crate) const UNENCRYPTED_HINT: &str =
+    "this agent has --encrypt required: set --encrypt true or required on the sender";
 
 /// The text for a node that may be cut off.
 const CUT_OFF: &str = "members are missing, and no member answers this node: it may be cut off";
@@ -30,9 +33,12 @@ pub(super) fn problems(report: &StatusReport) -> Vec<String> {
         problems.push("the cluster refuses this node: the latest notice has the reason".to_owned());
     }
     if report.unanswered > 0 {
-        problems.push(format!(
-            "alone, and no seed answers: no node runs there yet, or {WRONG_KEY_HINT}"
-        ));
+        let mut text =
+            format!("alone, and no seed answers: no node runs there yet, or {WRONG_KEY_HINT}");
+        if report.encrypt == Encryption::Off.as_str() {
+            text += " Or the seeds require encryption, and this agent has --encrypt false";
+        }
+        problems.push(text);
     }
     if has_counted(report, "members_turned_away") || has_counted(report, "members_over_limit") {
         problems.push(
@@ -68,8 +74,8 @@ pub(crate) struct Described {
     pub(crate) text: String,
     /// How many occurrences the event reports.
     pub(crate) count: u64,
-    /// Whether datagrams have failed authentication, so that somebody may have another cookie.
-    pub(crate) is_wrong_key: bool,
+    /// Whether the sender of rejected datagrams may have another cookie or encryption setting.
+    pub(crate) is_mismatch: bool,
 }
 
 impl Notices {
@@ -100,12 +106,12 @@ impl Notices {
         self.entries.push_back(Entry { at, described, count });
     }
 
-    /// Returns the notices of the last minute about datagrams that failed authentication.
-    pub(crate) fn wrong_keys(&self, now: SystemTime) -> Vec<String> {
+    /// Returns the notices of the last minute about senders with another cookie or encryption setting.
+    pub(crate) fn mismatches(&self, now: SystemTime) -> Vec<String> {
         let mut texts = Vec::new();
         for entry in &self.entries {
             let is_recent = now.duration_since(entry.at).is_ok_and(|age| age < RECENT);
-            if is_recent && entry.described.is_wrong_key {
+            if is_recent && entry.described.is_mismatch {
                 texts.push(entry.described.text.clone());
             }
         }
@@ -130,7 +136,7 @@ impl Notices {
 /// Describes an event for the operator. None if it is only a change of the view.
 pub(crate) fn describe(event: &Event) -> Option<Described> {
     let mut count = 1;
-    let mut is_wrong_key = false;
+    let mut is_mismatch = false;
     let (kind, text) = match event {
         Event::CutOff => (EventKind::CutOff, CUT_OFF.to_owned()),
         Event::Reconnected => {
@@ -157,10 +163,13 @@ pub(crate) fn describe(event: &Event) -> Option<Described> {
         ),
         Event::Rejected { from, reason, count: rejected } => {
             count = *rejected;
-            is_wrong_key = matches!(reason, Rejection::UnknownKey | Rejection::BadTag);
+            let is_wrong_key = matches!(reason, Rejection::UnknownKey | Rejection::BadTag);
+            is_mismatch = is_wrong_key || *reason == Rejection::Unencrypted;
             let ip = from.ip();
             let text = if is_wrong_key {
                 format!("datagrams from {ip} failed authentication ({reason}): {WRONG_KEY_HINT}")
+            } else if *reason == Rejection::Unencrypted {
+                format!("datagrams from {ip} were dropped ({reason}): {UNENCRYPTED_HINT}")
             } else {
                 format!("datagrams from {ip} were dropped ({reason})")
             };
@@ -168,7 +177,7 @@ pub(crate) fn describe(event: &Event) -> Option<Described> {
         }
         _ => return None,
     };
-    Some(Described { kind, text, count, is_wrong_key })
+    Some(Described { kind, text, count, is_mismatch })
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::bail;
-use chisme::{Cluster, ClusterName, Cookie, Record, RecordEdit};
+use chisme::{Cluster, ClusterName, Cookie, Encryption, Record, RecordEdit};
 use chisme_terminal::{UsageError, system};
 
 use super::state::{AgentState, Origins};
@@ -152,8 +152,12 @@ impl Reloader {
         let has_new_encryption = settings.args.encrypt != self.settings.args.encrypt;
         if has_new_encryption {
             cluster.set_encryption(settings.args.encrypt).await?;
-            let verb = if settings.args.encrypt { "encrypted" } else { "encrypted no longer" };
-            tracing::info!("SIGHUP: datagrams are {verb}");
+            let now = match settings.args.encrypt {
+                Encryption::Off => "datagrams are no longer encrypted",
+                Encryption::On => "datagrams are encrypted, and plain ones are accepted",
+                Encryption::Required => "datagrams are encrypted, and plain ones are dropped",
+            };
+            tracing::info!("SIGHUP: {now}");
         }
         let has_new_seeds = settings.seeds != self.settings.seeds;
         if has_new_seeds {

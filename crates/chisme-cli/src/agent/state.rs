@@ -135,6 +135,7 @@ impl AgentState {
             advertised: snapshot.local().endpoints.iter().collect(),
             keys: status.keys.iter().map(|key| KeyRow::of(key, &origins.of_key(&key.id))).collect(),
             cookie: origins.cookie,
+            encrypt: status.node.encryption.to_string(),
             health: self.cluster.health(),
             up: snapshot.live(),
             down,
@@ -149,7 +150,7 @@ impl AgentState {
         };
         report.problems = notices::problems(&report);
         let notices = self.notices.lock().expect("no holder of the lock panics");
-        report.problems.extend(notices.wrong_keys(SystemTime::now()));
+        report.problems.extend(notices.mismatches(SystemTime::now()));
         report.notices = notices.list();
         Ok(report)
     }

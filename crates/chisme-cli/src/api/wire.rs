@@ -348,6 +348,8 @@ pub(crate) struct StatusReport {
     pub(crate) advertised: Vec<SocketAddr>,
     /// The origin of its cookie, never the cookie itself.
     pub(crate) cookie: String,
+    /// Its `--encrypt` setting: `false`, `true` or `required`.
+    pub(crate) encrypt: String,
     /// The keys that open datagrams, the one that seals first.
     pub(crate) keys: Vec<KeyRow>,
     /// How well the agent is connected.

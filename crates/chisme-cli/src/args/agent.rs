@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use chisme::proto::VersionRange;
 use chisme::seed::Seed;
-use chisme::{ClusterName, IpNet, NodeName, Preset};
+use chisme::{ClusterName, Encryption, IpNet, NodeName, Preset};
 use clap::{Arg, ArgAction, Args, ValueEnum};
 use tracing_subscriber::filter::Targets;
 
@@ -53,9 +53,10 @@ pub(crate) struct AgentArgs {
     /// without an interruption (repeatable, at most 4).
     #[arg(long, value_name = "FILE", value_delimiter = ',', help_heading = "Cookie")]
     pub(crate) accept_cookie_file: Vec<PathBuf>,
-    /// Whether to encrypt all datagrams, and not only to authenticate them. Each node reads both kinds.
-    #[arg(long, value_name = "BOOL", action = ArgAction::Set, default_value_t = false, help_heading = "Cookie")]
-    pub(crate) encrypt: bool,
+    /// Whether to encrypt datagrams in addition to authenticating them. With false and true, the agent accepts both plain
+    /// and encrypted datagrams. With required, it drops plain ones.
+    #[arg(long, value_name = "false|true|required", default_value_t, help_heading = "Cookie")]
+    pub(crate) encrypt: Encryption,
 
     // Network
     /// The address to listen on, IP:PORT or [IPV6]:PORT; once per family. An interface or a network of this host, such as

@@ -445,7 +445,7 @@ mod tests {
         for setting in settings() {
             let id = setting.get_id();
             let has_value = setting.get_action().takes_values();
-            assert!(has_value, "{id}: a file could not set it; write it like `encrypt`");
+            assert!(has_value, "{id}: a file could not set it; write it like `lifelines`");
             if !setting.is_hide_set() {
                 rows.push(row(&setting));
             }

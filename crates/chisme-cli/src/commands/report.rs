@@ -8,7 +8,7 @@ use std::time::Duration;
 use chisme_terminal::out;
 
 use super::keys;
-use crate::agent::notices::WRONG_KEY_HINT;
+use crate::agent::notices::{UNENCRYPTED_HINT, WRONG_KEY_HINT};
 use crate::api::client::Client;
 use crate::api::wire::{SeedRow, StatusReport};
 
@@ -31,6 +31,7 @@ fn text(report: &StatusReport, socket: &Path) -> String {
     lines.push(("socket", socket.display().to_string()));
     lines.push(("cluster", report.cluster.clone()));
     lines.push(("cookie", format!("from {}", report.cookie)));
+    lines.push(("encrypt", report.encrypt.clone()));
     for key in &report.keys {
         lines.push(("key", keys::describe(key)));
     }
@@ -57,8 +58,10 @@ fn text(report: &StatusReport, socket: &Path) -> String {
     }
     for (reason, count) in &report.rejections {
         let mut text = format!("{count} datagrams: {reason}");
-        if matches!(reason.as_str(), "unknown_key" | "bad_tag") {
-            text += &format!(" ({WRONG_KEY_HINT})");
+        match reason.as_str() {
+            "unknown_key" | "bad_tag" => text += &format!(" ({WRONG_KEY_HINT})"),
+            "unencrypted" => text += &format!(" ({UNENCRYPTED_HINT})"),
+            _ => {}
         }
         lines.push(("rejected", text));
     }
@@ -136,6 +139,7 @@ mod tests {
             bound: vec![([0, 0, 0, 0], 4747).into()],
             advertised: Vec::new(),
             cookie: "--cookie".to_owned(),
+            encrypt: "true".to_owned(),
             keys: vec![
                 KeyRow {
                     key: "8157f998".to_owned(),

@@ -37,7 +37,8 @@ fn name_alone_gives_defaults() {
     assert_eq!(settings.args.cluster.as_str(), "default");
     assert_eq!(settings.seeds, [DEFAULT_SEED]);
     assert_eq!(settings.sources.origin("connect"), Origin::Default);
-    assert!(settings.bind.is_empty() && settings.args.lifelines && !settings.args.encrypt);
+    assert!(settings.bind.is_empty() && settings.args.lifelines);
+    assert_eq!(settings.args.encrypt, chisme::Encryption::Off);
     assert_eq!(settings.args.preset, Preset::Lan);
 }
 

@@ -6,7 +6,8 @@ use std::net::{IpAddr, SocketAddr};
 use super::Output;
 use super::RequestId;
 use crate::{
-    Endpoints, Identity, KeyId, KeyRing, MessageKind, NodeName, RecordEdit, StretchedCookie,
+    Encryption, Endpoints, Identity, KeyId, KeyRing, MessageKind, NodeName, RecordEdit,
+    StretchedCookie,
 };
 
 /// A request of the embedder to a running node.
@@ -33,8 +34,8 @@ pub enum Command {
     Leave,
     /// The other nodes of this host, as read from the runtime directory. Replaces the last list.
     SetSiblings(Vec<Sibling>),
-    /// Encrypt all datagrams from now on, or only authenticate them.
-    Encrypt(bool),
+    /// Use this encryption setting from now on.
+    Encrypt(Encryption),
     /// Seal with the first key of this ring from now on. All earlier keys still open datagrams.
     SetKeys(KeyRing),
     /// The next start of this process finds the cookie of this key: [`KeyReport::saved`](crate::KeyReport::saved).

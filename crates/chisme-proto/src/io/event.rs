@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use super::Refusal;
 use crate::{
-    Counters, Endpoints, Instant, KeyStatus, MemberState, NodeName, Record, Rejection, Session,
+    Counters, Encryption, Endpoints, Instant, KeyStatus, MemberState, NodeName, Record, Rejection,
+    Session,
 };
 
 /// One member as this node sees it.
@@ -137,4 +138,6 @@ pub struct NodeStatus {
     pub windows: usize,
     /// The keys that open datagrams, the one that seals first.
     pub keys: Vec<KeyStatus>,
+    /// The encryption setting.
+    pub encryption: Encryption,
 }

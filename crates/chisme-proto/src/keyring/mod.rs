@@ -7,7 +7,7 @@
 mod cookie;
 mod key;
 
-use crate::{ClusterName, Instant};
+use crate::{ClusterName, Instant, numbered};
 
 pub use cookie::{Cookie, CookieError, STRONG_COOKIE_LEN, StretchedCookie};
 pub(crate) use key::{Key, NONCE_LEN, TAG_LEN};
@@ -22,6 +22,23 @@ const MAX_KEPT_KEYS: usize = 2 * MAX_ACCEPTED_KEYS;
 /// The limit of revoked keys that a ring remembers.
 const MAX_REVOKED_KEYS: usize = 16;
 
+numbered! {
+    /// Whether a node encrypts its datagrams, and whether it requires other nodes to. All datagrams are authenticated.
+    ///
+    /// To change a running cluster without downtime, set every node to `On` before any node is set to `Required`.
+    /// The names in text are `false`, `true` and `required`.
+    #[derive(Default)]
+    pub enum Encryption {
+        /// Sends plain datagrams, and accepts both kinds.
+        #[default]
+        Off = 0 "false",
+        /// Sends encrypted datagrams, and accepts both kinds.
+        On = 1 "true",
+        /// Sends encrypted datagrams, and drops plain ones as [`Rejection::Unencrypted`](crate::Rejection::Unencrypted).
+        Required = 2 "required",
+    }
+}
+
 /// The keys of a node: one seals datagrams, all open them.
 #[derive(Clone, Debug)]
 pub struct KeyRing {
@@ -31,8 +48,7 @@ pub struct KeyRing {
     accepted: Vec<Key>,
     /// Keys that stay closed whatever the next ring accepts, oldest first.
     revoked: Vec<Key>,
-    /// Whether datagrams are encrypted. The ring opens both kinds anyway.
-    encrypts: bool,
+    encryption: Encryption,
 }
 
 /// A key of a node, as shown to people. It tells nothing about the cookie.
@@ -56,14 +72,14 @@ impl KeyRing {
             primary: Key::derive(cookie, cluster),
             accepted: Vec::new(),
             revoked: Vec::new(),
-            encrypts: false,
+            encryption: Encryption::Off,
         }
     }
 
     /// Returns a ring of the same cluster that has only the key of this cookie.
     #[doc(hidden)]
     pub fn replaced(&self, cookie: &StretchedCookie) -> Self {
-        Self::new(cookie, &self.cluster).encrypting(self.encrypts)
+        Self::new(cookie, &self.cluster).encrypting(self.encryption)
     }
 
     /// Also opens datagrams that are sealed with the key of `cookie`, for example while that cookie is replaced.
@@ -72,20 +88,29 @@ impl KeyRing {
         self
     }
 
-    /// Sets whether datagrams are encrypted, and not only authenticated. Each node opens both kinds, so a cluster can
-    /// change node by node. Default: false.
-    pub const fn encrypting(mut self, encrypts: bool) -> Self {
-        self.encrypts = encrypts;
+    /// Sets whether datagrams are encrypted. Default: [`Encryption::Off`].
+    pub const fn encrypting(mut self, encryption: Encryption) -> Self {
+        self.encryption = encryption;
         self
     }
 
-    pub(crate) const fn set_encrypts(&mut self, encrypts: bool) {
-        self.encrypts = encrypts;
+    pub(crate) const fn set_encryption(&mut self, encryption: Encryption) {
+        self.encryption = encryption;
     }
 
-    /// Returns whether datagrams are encrypted.
-    pub const fn encrypts(&self) -> bool {
-        self.encrypts
+    /// Returns the encryption setting.
+    pub const fn encryption(&self) -> Encryption {
+        self.encryption
+    }
+
+    /// Returns whether outgoing datagrams are encrypted.
+    pub(crate) fn encrypts(&self) -> bool {
+        self.encryption != Encryption::Off
+    }
+
+    /// Returns whether incoming datagrams must be encrypted.
+    pub(crate) fn requires_encryption(&self) -> bool {
+        self.encryption == Encryption::Required
     }
 
     /// Returns the id of the key that seals.
@@ -103,7 +128,7 @@ impl KeyRing {
             tracing::error!(%revoked, %kept, "the cookie was revoked: the node keeps the one before");
             self.primary = before.primary.clone();
         }
-        self.encrypts = before.encrypts;
+        self.encryption = before.encryption;
         self.revoked = before.revoked;
         for key in std::mem::take(&mut self.accepted) {
             if self.find_revoked(key.id).is_some() {
@@ -184,7 +209,7 @@ impl KeyRing {
         let mut all = Vec::new();
         for key in self.keys() {
             let seals = key.id == self.primary.id;
-            let encrypts = seals && self.encrypts;
+            let encrypts = seals && self.encrypts();
             all.push(KeyStatus { id: key.id, seals, encrypts, last_used: key.last_used });
         }
         all

@@ -23,7 +23,9 @@ impl Node {
             Command::Forget(name) => self.forget(&name),
             Command::Leave => self.leave(),
             Command::SetSiblings(siblings) => self.components.join.set_siblings(siblings),
-            Command::Encrypt(encrypts) => self.components.transport.keys.set_encrypts(encrypts),
+            Command::Encrypt(encryption) => {
+                self.components.transport.keys.set_encryption(encryption)
+            }
             Command::SetKeys(new) => {
                 let keys = &mut self.components.transport.keys;
                 *keys = new.succeeding(keys.clone());

@@ -224,7 +224,14 @@ mod tests {
     use chisme_proto::Counters;
 
     fn status(live: usize, tombstones: usize, windows: usize) -> NodeStatus {
-        NodeStatus { counters: Counters::default(), live, tombstones, windows, keys: Vec::new() }
+        NodeStatus {
+            counters: Counters::default(),
+            live,
+            tombstones,
+            windows,
+            keys: Vec::new(),
+            encryption: chisme_proto::Encryption::Off,
+        }
     }
 
     #[test]

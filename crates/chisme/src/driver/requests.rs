@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chisme_proto::{
-    Command, Contact, ContactReport, Input, KeyChange, KeyRing, MemberKeys, MessageKind,
-    PublishError, RecordEdit, RecordError, RequestId,
+    Command, Contact, ContactReport, Encryption, Input, KeyChange, KeyRing, MemberKeys,
+    MessageKind, PublishError, RecordEdit, RecordError, RequestId,
 };
 use tokio::sync::oneshot;
 
@@ -43,7 +43,7 @@ pub(crate) enum Request {
     Leave,
     FollowContacts,
     SetKeys(Box<KeyRing>),
-    Encrypt(bool),
+    Encrypt(Encryption),
     ChangeKeys {
         change: KeyChange,
         answer: oneshot::Sender<Vec<MemberKeys>>,
@@ -94,7 +94,7 @@ impl Driver {
                 }
                 Command::SetKeys(*keys)
             }
-            Request::Encrypt(encrypt) => Command::Encrypt(encrypt),
+            Request::Encrypt(encryption) => Command::Encrypt(encryption),
             Request::ChangeKeys { change, answer } => {
                 self.state.key_changes.insert(id, answer);
                 Command::ChangeKeys { request: id, change }

@@ -11,8 +11,8 @@ use std::num::NonZeroU32;
 use std::time::Duration;
 
 use chisme_proto::{
-    Command, Contact, Counters, Endpoints, Event, Identity, Input, Instant, MemberState,
-    MemberView, NameHash, NodeName, NodeStatus, Output, Session, StopReason,
+    Command, Contact, Counters, Encryption, Endpoints, Event, Identity, Input, Instant,
+    MemberState, MemberView, NameHash, NodeName, NodeStatus, Output, Session, StopReason,
 };
 use foca::{
     AccumulatingRuntime, Foca, Member, NoCustomBroadcast, OwnedNotification, Runtime, State, Timer,
@@ -147,6 +147,7 @@ impl Baseline {
             tombstones: 0,
             windows: 0,
             keys: Vec::new(),
+            encryption: Encryption::Off,
         }
     }
 
