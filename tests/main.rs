@@ -12,6 +12,7 @@ mod bad_input;
 mod clocks;
 mod containers;
 mod control_socket;
+mod cookies;
 mod demo;
 mod discovery;
 mod dns;

@@ -180,16 +180,16 @@ fn keep_owner(old: &Path, new: &File) -> std::io::Result<()> {
     new.set_permissions(old.permissions())
 }
 
-/// Returns a warning if the cookie is easy to guess.
+/// Returns a warning if `chisme cookie` could not have made the cookie.
 pub(crate) fn weakness(found: &Found) -> Option<String> {
     if !found.cookie.is_weak() {
         return None;
     }
     Some(format!(
-        "the cookie ({}) has fewer than {} characters and can be guessed from one recorded \
-         datagram; `chisme cookie` makes a strong one",
-        found.origin,
-        chisme::proto::STRONG_COOKIE_LEN
+        "the cookie ({}) was not made by `chisme cookie` (64 random hexadecimal digits). A \
+         password or an Erlang cookie can be guessed offline from one recorded datagram: make a \
+         new cookie with `chisme cookie`",
+        found.origin
     ))
 }
 

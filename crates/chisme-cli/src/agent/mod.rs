@@ -52,7 +52,6 @@ use crate::api::routes::{Access, router};
 use crate::api::server::{self, Server};
 use crate::api::wire::EventLine;
 use crate::args::{self, EventFormat};
-use crate::cookie;
 use crate::dns;
 use crate::host_addresses::{HostAddress, bind_error};
 use crate::lines::Lines;
@@ -108,13 +107,19 @@ pub(crate) fn check(words: &[OsString]) -> anyhow::Result<ExitCode> {
     let mut table = Table::new(stdout_has_colours(), &["SETTING", "VALUE", "FROM"]);
     for setting in args::settings() {
         let key = setting.get_id().as_str();
+        if key == "cookie" {
+            // It may come from a default file, which no setting names.
+            let origin = cookies.primary.origin.clone();
+            table.add_row([key.into(), "(secret)".into(), origin.into()]);
+            continue;
+        }
         let Some(value) = settings.text(key) else { continue };
         let value = if setting.is_hide_env_values_set() { "(secret)".to_owned() } else { value };
         let origin = settings.sources.origin(key).to_string();
         table.add_row([key.into(), value.into(), origin.into()]);
     }
     out(&format!("{}\n", table.render()))?;
-    if let Some(warning) = cookie::weakness(&cookies.primary) {
+    for warning in cookies.warnings() {
         complain(&format!("warning: {warning}"));
     }
     Ok(ExitCode::SUCCESS)
@@ -169,9 +174,7 @@ async fn run_node(
     stdout: Option<Lines>,
 ) -> anyhow::Result<ExitCode> {
     let mut signals = Signals::listen().context("cannot listen to signals")?;
-    if let Some(warning) = cookie::weakness(&cookies.primary) {
-        tracing::warn!("{warning}");
-    }
+    cookies.log_origins();
     let http = bind_http(&settings)?;
     let dns = dns::Server::bind(&settings).await?;
     let runtime_dir = settings.args.runtime_dir.clone();

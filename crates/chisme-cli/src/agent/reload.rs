@@ -104,6 +104,23 @@ impl Cookies {
         let file = CookieFile::of(settings);
         Ok(Self { primary, accepted, file: Arc::new(Mutex::new(file)) })
     }
+
+    /// Returns a warning for each weak cookie. An accepted cookie lets a node in just as the primary one does.
+    pub(super) fn warnings(&self) -> Vec<String> {
+        let all = [&self.primary].into_iter().chain(&self.accepted);
+        all.filter_map(cookie::weakness).collect()
+    }
+
+    /// Logs where the cookies came from, and which of them are weak.
+    pub(super) fn log_origins(&self) {
+        tracing::info!("using the cookie from {}", self.primary.origin);
+        for found in &self.accepted {
+            tracing::info!("also accepting the cookie from {}", found.origin);
+        }
+        for warning in self.warnings() {
+            tracing::warn!("{warning}");
+        }
+    }
 }
 
 /// Compares the settings in use with the new ones.
@@ -227,9 +244,7 @@ impl Reloader {
         // The node still accepts the previous cookie, because other nodes get the new one later.
         let accepted = cookies.accepted.iter().map(|found| found.cookie.clone()).collect();
         cluster.set_cookie(cookies.primary.cookie.clone(), accepted).await?;
-        if let Some(warning) = cookie::weakness(&cookies.primary) {
-            tracing::warn!("{warning}");
-        }
+        cookies.log_origins();
         tracing::info!("SIGHUP: the cookies are read anew ({})", cookies.primary.origin);
         Ok(true)
     }

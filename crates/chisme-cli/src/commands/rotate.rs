@@ -78,7 +78,7 @@ pub(crate) async fn rotate(
     Ok(ExitCode::SUCCESS)
 }
 
-/// Reads a new cookie, and warns if it is easy to guess.
+/// Reads a new cookie, and warns if it is weak. The members get a key that is derived from it, so they cannot tell.
 fn read_cookie(file: &Path) -> Result<CookieText, UsageError> {
     let (found, text) = cookie::new_from(file)?;
     if let Some(warning) = cookie::weakness(&found) {

@@ -58,7 +58,7 @@ impl Stage {
             )
         })?;
         let mut rng = rand::rng();
-        let cookie = format!("{:016x}{:016x}", rng.random::<u64>(), rng.random::<u64>());
+        let cookie = format!("{:032x}{:032x}", rng.random::<u128>(), rng.random::<u128>());
         let home = Home { dir, cookie, dns: dns.addr };
         let (output_sender, outputs) = mpsc::channel(MAX_WAITING);
         let mut agents = Vec::new();

@@ -10,9 +10,6 @@ use secrecy::{ExposeSecret, SecretBox};
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
-/// Cookies shorter than this, in bytes, are weak: guessing them offline is cheap.
-pub const STRONG_COOKIE_LEN: usize = 16;
-
 /// A guess costs as much as with 120,000 rounds of HMAC-SHA-256, by the ratio that OWASP recommends: 210,000 to
 /// 600,000.
 const PBKDF2_ROUNDS: NonZeroU32 = NonZeroU32::new(42_000).expect("not zero");
@@ -79,9 +76,11 @@ impl Cookie {
         self.0.expose_secret()
     }
 
-    /// Returns whether it is shorter than [`STRONG_COOKIE_LEN`].
+    /// Returns whether the cookie is not 64 hexadecimal digits, the form of [`Cookie::random`] and `chisme cookie`.
+    ///
+    /// Length does not show how hard a text is to guess, so every other cookie counts as weak.
     pub fn is_weak(&self) -> bool {
-        self.0.expose_secret().len() < STRONG_COOKIE_LEN
+        self.as_random_key().is_none()
     }
 
     /// Returns the random key that the cookie spells as 64 hexadecimal digits, if it does.
@@ -189,11 +188,19 @@ mod tests {
     }
 
     #[test]
+    fn only_random_keys_are_strong() {
+        for text in ["passwordpassword", "KQZXWJHTRBNMLPDFGSVC", &"0f".repeat(31), &"x".repeat(64)]
+        {
+            assert!(Cookie::new(text).expect("valid").is_weak(), "{text}");
+        }
+        assert!(!Cookie::random().is_weak());
+    }
+
+    #[test]
     fn cookie_debug_output_is_redacted() {
         let cookie = Cookie::new("malla_secret").expect("valid");
         let stretched = StretchedCookie::stretch(&cookie);
         assert_eq!(format!("{cookie:?} {stretched:?}"), "Cookie(..) StretchedCookie(..)");
-        assert!(cookie.is_weak() && !Cookie::new("sixteen.bytes...").expect("valid").is_weak());
         assert_eq!(Cookie::new(""), Err(CookieError::Empty));
     }
 }

@@ -9,7 +9,7 @@ mod key;
 
 use crate::{ClusterName, Instant, numbered};
 
-pub use cookie::{Cookie, CookieError, STRONG_COOKIE_LEN, StretchedCookie};
+pub use cookie::{Cookie, CookieError, StretchedCookie};
 pub(crate) use key::{Key, NONCE_LEN, TAG_LEN};
 pub use key::{KeyId, ParseKeyIdError};
 
