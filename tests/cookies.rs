@@ -1,4 +1,4 @@
-//! Where cookies come from, and the warning about weak ones.
+//! Where cookies come from, the warning about weak ones, and who does not get them.
 
 use std::fs;
 use std::path::Path;
@@ -9,7 +9,8 @@ use tempfile::TempDir;
 
 use crate::harness::cli::CHISME;
 use crate::harness::run::clean;
-use crate::harness::{Run, Spec, secs, write_private};
+use crate::harness::wait::until_some;
+use crate::harness::{Program, Run, Spec, secs, write_private};
 
 const WARNING: &str = "was not made by `chisme cookie`";
 
@@ -79,5 +80,24 @@ fn generated_and_rotated_cookies_get_no_warning() {
         assert!(rotated.succeeded() && rotated.stderr.is_empty(), "{rotated}");
         assert!(!agent.log().contains(WARNING), "{agent:?}");
         assert_ne!(fs::read_to_string(&file).expect("it is there"), before);
+    }
+}
+
+#[test]
+fn child_processes_do_not_inherit_the_cookie() {
+    let agent = Spec::named("n1").no_seeds().bind("127.0.0.1:0").start_ready();
+    let seen = agent.dir().join("seen");
+    let script = format!("env >{0}.new && mv {0}.new {0}", seen.display());
+    let run = ["run", "--service", "job:9", "--", "sh", "-c", &script];
+    let subscribe = ["subscribe", "topic", "--exec", &script];
+    for arguments in [&run[..], &subscribe] {
+        let mut command = Command::new(CHISME);
+        command.env("CHISME_RUNTIME_DIR", agent.dir()).env("CHISME_COOKIE", "hunter2");
+        let _parent = Program::start(command.args(arguments));
+        let inherited =
+            until_some("the child has run", secs(10), || fs::read_to_string(&seen).ok());
+        assert!(inherited.contains("CHISME_RUNTIME_DIR="), "{arguments:?}: {inherited}");
+        assert!(!inherited.contains("hunter2"), "{arguments:?} passes the cookie on");
+        fs::remove_file(&seen).expect("it is there");
     }
 }

@@ -220,7 +220,7 @@ impl Check {
             Self::Command(command) => {
                 let mut shell = tokio::process::Command::new("sh");
                 // A check may come from a program that does not know the cookie.
-                shell.env_remove("CHISME_COOKIE");
+                crate::child::remove_secrets(shell.as_std_mut());
                 shell.args(["-c", command]).process_group(0);
                 shell.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
                 let mut shell = match shell.spawn() {

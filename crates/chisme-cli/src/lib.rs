@@ -6,12 +6,13 @@
 //! find the agents, and `api` the HTTP API between them. `discovery` adds what Prometheus and Traefik ask, and `dns` answers questions by DNS. `check` tells whether a service works. `commands` has the client
 //! commands. `listener` shares a socket fairly between its clients, `panics` decides what a panic costs, `init` does the duties of process 1 in a container, `interrupt` waits for
 //! signals that end a command, and `guard` stands
-//! between `chisme run` and its program. The cluster protocol is in the library `chisme`.
+//! between `chisme run` and its program. `child` keeps secrets from child processes. The cluster protocol is in the library `chisme`.
 
 mod agent;
 mod api;
 mod args;
 mod check;
+mod child;
 mod commands;
 mod config_file;
 mod cookie;

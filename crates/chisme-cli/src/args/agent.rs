@@ -21,7 +21,8 @@ use crate::{logs, names};
 /// To add a setting, add a field, and read it as `settings.args.NAME` where the agent needs it. Its flag `--max-members`,
 /// its environment variable `CHISME_MAX_MEMBERS`, its key `max_members` in the configuration file, its row in the guide and
 /// its line of `chisme check` follow from the field. If SIGHUP can change it in a running agent, add its key to
-/// [`RELOADED`], and the change to `agent/reload.rs`.
+/// [`RELOADED`], and the change to `agent/reload.rs`. Mark a secret with `hide_env_values`: then `chisme check`
+/// hides it, and child processes do not inherit its variable.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct AgentArgs {
     // Name

@@ -12,6 +12,7 @@ use super::{changed, reader_gone};
 use crate::api::client::{Client, ClientError};
 use crate::api::wire::{MessageEvent, MessageLine, PublishRequest};
 use crate::args::SubscribeArgs;
+use crate::child;
 
 /// How long `subscribe` waits before it looks again for an agent that has stopped.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -80,6 +81,7 @@ fn print(line: &MessageLine) -> anyhow::Result<()> {
 /// Runs a command with the message on its standard input, and waits for its end. So messages keep their order.
 async fn run(command: &str, topic: &str, line: &MessageLine) -> anyhow::Result<()> {
     let mut shell = tokio::process::Command::new("sh");
+    child::remove_secrets(shell.as_std_mut());
     shell.args(["-c", command]).stdin(Stdio::piped()).kill_on_drop(true);
     shell.env("CHISME_EVENT", line.event.as_str()).env("CHISME_TOPIC", topic);
     shell.env("CHISME_FROM", line.from.as_deref().unwrap_or_default());

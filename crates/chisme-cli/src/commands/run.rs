@@ -17,6 +17,7 @@ use super::unique;
 use crate::api::wire::Offer;
 use crate::args::{RunArgs, Target};
 use crate::check::{Check, CheckPlan};
+use crate::child;
 use crate::guard::{ENDING, FORWARDED, forwarded, has_terminal};
 use crate::init::wait_for;
 
@@ -64,6 +65,7 @@ pub(crate) async fn run(args: &RunArgs, target: &Target) -> anyhow::Result<ExitC
 fn start_guard(program: &[String]) -> anyhow::Result<Pid> {
     let this = std::env::current_exe().context("cannot find the program chisme")?;
     let mut guard = Command::new(this);
+    child::remove_secrets(&mut guard);
     guard.args(["guard", &std::process::id().to_string(), "--"]).args(program);
     if !has_terminal(Some(getpid())) {
         // A signal that kills the group of this process must not kill the guard.
