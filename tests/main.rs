@@ -31,6 +31,7 @@ mod operations;
 mod partition;
 mod readers;
 mod records;
+mod runtime_dir;
 mod security;
 mod services;
 mod settings;

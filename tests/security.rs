@@ -1,19 +1,15 @@
 //! Datagrams that are not authentic: they change nothing, are counted by reason, and get no answer.
 
 use std::net::UdpSocket;
-use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::process::ExitStatusExt as _;
-use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
 use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, prlimit};
 use tempfile::TempDir;
 
-use crate::harness::cli::CHISME;
-use crate::harness::run::clean;
 use crate::harness::{
-    Agent, Loopback, Relay, Run, Spec, needs, secs, until, whenever_until, write_private,
+    Agent, Loopback, Relay, Spec, needs, secs, until, whenever_until, write_private,
 };
 
 /// The maximum length of a UDP payload.
@@ -383,21 +379,4 @@ fn noise(seed: u64, len: usize) -> Vec<u8> {
         state.to_le_bytes()[3]
     };
     (0..len).map(|_| next()).collect()
-}
-
-/// The default directory of root is in the temporary folder, where anybody could make it.
-#[test]
-fn root_does_not_follow_a_directory_that_another_user_has_made() {
-    if !rustix::process::getuid().is_root() || Path::new("/run/user/0").exists() {
-        return;
-    }
-    let folder = TempDir::new().expect("made");
-    let trap = folder.path().join("chisme-0");
-    std::fs::create_dir(&trap).expect("made");
-    std::fs::set_permissions(&trap, std::fs::Permissions::from_mode(0o700)).expect("set");
-    std::os::unix::fs::chown(&trap, Some(65_534), Some(65_534)).expect("root may do that");
-    let mut command = Command::new(CHISME);
-    clean(&mut command).env("TMPDIR", folder.path()).arg("members");
-    let answer = Run::of(&mut command);
-    assert!(!answer.succeeded() && answer.stderr.contains("belongs to user 65534"), "{answer}");
 }

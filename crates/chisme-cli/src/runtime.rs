@@ -4,7 +4,8 @@
 //! Each agent has two files: `NAME.sock`, its control socket, and `NAME.json`, its [`NodeFile`]. If
 //! the socket refuses connections, the agent is dead and both files are removed. `NAME.saved` is for its next start.
 
-use std::env;
+mod location;
+
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io;
 use std::net::SocketAddr;
@@ -20,6 +21,7 @@ use rustix::io::Errno;
 use rustix::process::{Pid, getuid, test_kill_process};
 use serde::{Deserialize, Serialize};
 
+use self::location::is_ours;
 use crate::home::tilde;
 
 /// The maximum length of the path of a Unix socket in bytes, on the system with the lowest limit.
@@ -92,7 +94,10 @@ impl RuntimeDir {
     /// # Errors
     /// If it is a symbolic link, belongs to another user, or others can write to it.
     pub(crate) fn open(named: Option<&Path>) -> anyhow::Result<Self> {
-        let path = named.map_or_else(default_path, Path::to_owned);
+        let path = match named {
+            Some(path) => path.to_owned(),
+            None => location::default_for_agent(),
+        };
         if fs::symlink_metadata(&path).is_err_and(|e| e.kind() == io::ErrorKind::NotFound) {
             DirBuilder::new().recursive(true).mode(0o700).create(&path).map_err(|e| {
                 let shown = path.display();
@@ -108,12 +113,10 @@ impl RuntimeDir {
     /// # Errors
     /// As for [`open`](Self::open), and if the directory is missing, because then no agent runs.
     pub(crate) fn find(named: Option<&Path>) -> anyhow::Result<Self> {
-        let mut path = named.map_or_else(default_path, Path::to_owned);
-        let system_dir = Path::new(SYSTEM_DIR);
-        let may_use_it = is_ours(system_dir) || (getuid().is_root() && system_dir.exists());
-        if named.is_none() && !path.exists() && may_use_it {
-            path = system_dir.to_owned();
-        }
+        let path = match named {
+            Some(path) => path.to_owned(),
+            None => Self::default_for_command()?,
+        };
         let metadata = match fs::symlink_metadata(&path) {
             Ok(metadata) => metadata,
             Err(e) if e.kind() == io::ErrorKind::NotFound => bail!(nobody_in(&path)),
@@ -125,6 +128,23 @@ impl RuntimeDir {
             path == Path::new(SYSTEM_DIR) || (named.is_some() && !is_in_public_folder(&path));
         let owner = if getuid().is_root() && is_safe { metadata.uid() } else { getuid().as_raw() };
         Self::checked(path, owner)
+    }
+
+    /// Returns the user's default directory if an agent runs there, else that of the system's agent if this user may use it.
+    fn default_for_command() -> anyhow::Result<PathBuf> {
+        let system_dir = PathBuf::from(SYSTEM_DIR);
+        let may_use_system_dir =
+            is_ours(&system_dir) || (getuid().is_root() && system_dir.exists());
+        let Some(own) = location::existing_default() else {
+            if may_use_system_dir {
+                return Ok(system_dir);
+            }
+            bail!(nobody_in(&location::preferred()));
+        };
+        if may_use_system_dir && Self::checked(own.clone(), getuid().as_raw())?.nodes().is_empty() {
+            return Ok(system_dir);
+        }
+        Ok(own)
     }
 
     fn checked(path: PathBuf, owner: u32) -> anyhow::Result<Self> {
@@ -366,13 +386,17 @@ fn names(nodes: &[NodeFile]) -> String {
 fn nobody_in(path: &Path) -> String {
     let nobody = format!("no agent runs here (looked in {})", tilde(path));
     let plain = format!("{nobody}; start one with `chisme agent`");
-    if path != default_path() {
+    if path != location::existing_default().unwrap_or_else(location::preferred) {
         return plain;
     }
     // Everybody can read this list of the kernel, but not the directories of other users.
     let sockets = fs::read("/proc/net/unix").unwrap_or_default();
     let sockets = String::from_utf8_lossy(&sockets);
     let Some((user, dir)) = agent_elsewhere(&sockets, path) else { return plain };
+    // Any user can put a socket into a directory that is named after somebody else.
+    if dir != SYSTEM_DIR && fs::symlink_metadata(dir).is_ok_and(|found| found.uid() != user) {
+        return plain;
+    }
     let (whose, sudo) = match user {
         _ if user == getuid().as_raw() => ("this user".to_owned(), String::new()),
         0 => ("root".to_owned(), "sudo ".to_owned()),
@@ -404,33 +428,10 @@ fn user_of(dir: &str) -> Option<u32> {
     if dir == SYSTEM_DIR {
         return Some(0);
     }
-    if let Some(user) = dir.strip_prefix("/tmp/chisme-") {
-        return user.parse().ok();
+    if let Some(name) = dir.strip_prefix("/tmp/") {
+        return location::user_in_name(name);
     }
     dir.strip_prefix("/run/user/")?.strip_suffix("/chisme")?.parse().ok()
-}
-
-fn default_path() -> PathBuf {
-    if let Some(dir) = env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from) {
-        // The environment may name the directory of another user, for example after `sudo`.
-        if dir.is_absolute() && is_ours(&dir) {
-            return dir.join("chisme");
-        }
-    }
-    let uid = getuid().as_raw();
-    let dir = PathBuf::from(format!("/run/user/{uid}"));
-    if is_ours(&dir) {
-        return dir.join("chisme");
-    }
-    env::temp_dir().join(format!("chisme-{uid}"))
-}
-
-/// Returns whether this is a directory of the user.
-fn is_ours(path: &Path) -> bool {
-    match fs::metadata(path) {
-        Ok(metadata) => metadata.is_dir() && metadata.uid() == getuid().as_raw(),
-        Err(_) => false,
-    }
 }
 
 fn answers(socket: &Path) -> bool {
@@ -536,6 +537,8 @@ mod tests {
             ("/run/chisme/n1@a.sock", Some((0, "/run/chisme"))),
             ("/run/user/1000/chisme/n1@a.sock", Some((1000, "/run/user/1000/chisme"))),
             ("/tmp/chisme-7/n1@a.sock", Some((7, "/tmp/chisme-7"))),
+            ("/tmp/chisme-7-00ff/n1@a.sock", Some((7, "/tmp/chisme-7-00ff"))),
+            ("/tmp/chisme-7-$(id)/n1@a.sock", None),
             ("/tmp/chisme-8/n1@a.sock", None),
             ("/tmp/chisme-x y/n1@a.sock", None),
             ("/run/user/1000/bus", None),

@@ -1,0 +1,99 @@
+//! The default runtime directory, on a host with other users. Each test has its own `/run` and temporary directory.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{PermissionsExt as _, lchown, symlink};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use tempfile::TempDir;
+
+use crate::harness::cli::CHISME;
+use crate::harness::run::clean;
+use crate::harness::{Agent, Program, Run, Spec, needs, secs, until};
+
+const NOBODY: u32 = 65_534;
+
+/// The directories of a host on which root has no login session.
+struct Directories(TempDir);
+
+impl Directories {
+    fn new() -> Option<Self> {
+        if !needs::namespaces() {
+            return None;
+        }
+        let host = Self(TempDir::new().expect("a directory"));
+        for (dir, mode) in [("tmp", 0o1777), ("run", 0o755)] {
+            fs::create_dir(host.path(dir)).expect("the directory is ours");
+            fs::set_permissions(host.path(dir), Permissions::from_mode(mode)).expect("it is ours");
+        }
+        Some(host)
+    }
+
+    fn path(&self, path: &str) -> PathBuf {
+        self.0.path().join(path)
+    }
+
+    /// Returns a command of root without `--runtime-dir`.
+    fn command(&self, arguments: &[&str]) -> Command {
+        let mut command = Command::new("unshare");
+        clean(&mut command).env_remove("XDG_RUNTIME_DIR").env("TMPDIR", self.path("tmp"));
+        command.args(["--mount", "sh", "-c", r#"mount --bind "$0" /run && exec "$@""#]);
+        command.arg(self.path("run")).arg(CHISME).args(arguments);
+        command
+    }
+
+    fn status(&self) -> Run {
+        Run::of(&mut self.command(&["status"]))
+    }
+
+    /// Starts an agent of root without `--runtime-dir`, and waits until commands reach it.
+    fn start_agent(&self) -> Program {
+        let arguments = ["agent", "--sname", "own", "--connect", "none", "--bind", "127.0.0.1:0"];
+        let agent = Program::start(self.command(&arguments).env("CHISME_COOKIE", "5a".repeat(32)));
+        until("commands reach the agent", secs(20), || self.status().stdout.contains("own@"));
+        agent
+    }
+}
+
+/// Starts an agent in a directory, and gives the directory to another user.
+fn agent_of_another_user(name: &str, dir: &Path) -> Agent {
+    let agent = Spec::named(name).no_seeds().bind("127.0.0.1:0").runtime_dir(dir).start_ready();
+    lchown(dir, Some(NOBODY), Some(NOBODY)).expect("root may do that");
+    agent
+}
+
+#[test]
+fn foreign_directory_blocks_neither_agent_nor_commands() {
+    let Some(host) = Directories::new() else { return };
+    let _traps = ["tmp/chisme-0", "tmp/chisme-0-00"]
+        .map(|dir| agent_of_another_user("trap", &host.path(dir)));
+    let nobody = host.status();
+    assert!(nobody.status == Some(1) && nobody.stderr.contains("no agent runs here"), "{nobody}");
+
+    let _agent = host.start_agent();
+    // The agent stays in reach when the other user gives the name up.
+    fs::rename(host.path("tmp/chisme-0"), host.path("tmp/other")).expect("it is there");
+    assert!(host.status().expect_success().contains("own@"));
+}
+
+#[test]
+fn foreign_link_or_file_blocks_nothing() {
+    let Some(host) = Directories::new() else { return };
+    fs::create_dir(host.path("victim")).expect("the directory is ours");
+    symlink(host.path("victim"), host.path("tmp/chisme-0")).expect("the directory is ours");
+    fs::write(host.path("tmp/chisme-0-00"), "").expect("the directory is ours");
+    let _agent = host.start_agent();
+    assert_eq!(fs::read_dir(host.path("victim")).expect("it is there").count(), 0);
+}
+
+#[test]
+fn root_finds_the_system_agent_despite_other_directories() {
+    let Some(host) = Directories::new() else { return };
+    let _system = agent_of_another_user("system", &host.path("run/chisme"));
+    let _trap = agent_of_another_user("trap", &host.path("tmp/chisme-0"));
+    assert!(host.status().expect_success().contains("system@"));
+
+    // An agent of root comes first, but the directory that it leaves behind does not.
+    drop(host.start_agent());
+    assert!(host.status().expect_success().contains("system@"));
+}
