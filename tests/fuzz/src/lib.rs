@@ -1,6 +1,10 @@
 //! A member of a cluster that hears what a fuzzer invents. The datagrams are written from PROTOCOL.md alone.
 
 pub mod api;
+mod samples;
+#[cfg(test)]
+mod tests;
+mod wish;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -11,11 +15,15 @@ use chacha20poly1305::aead::AeadInOut;
 use chacha20poly1305::{XChaCha20Poly1305, XNonce};
 use chisme_proto::{
     ClusterName, Command, Config, Contact, Cookie, Encryption, Endpoints, Event, Identity, Input,
-    Instant, KeyChange, KeyRing, Node, NodeName, Output, RequestId, Session, StretchedCookie,
+    Instant, KeyRing, Kind, LifelineId, Node, NodeName, Output, Question, Received, RequestId,
+    Session, StretchedCookie,
 };
 use hkdf::Hkdf;
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::{Digest, Sha256};
+
+pub use self::samples::Sample;
+pub use self::wish::Wish;
 
 /// The other members. More would make interesting conflicts rarer.
 const PEERS: u8 = 5;
@@ -25,9 +33,6 @@ const NAMES: u8 = 16;
 
 /// The limit of members: newcomers reach it soon.
 const MAX_MEMBERS: usize = 8;
-
-/// The kinds of datagrams.
-const KINDS: [u8; 16] = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 0x40, 0x60];
 
 /// One thing that happens to the member.
 #[derive(Arbitrary, Clone, Debug)]
@@ -44,6 +49,38 @@ pub enum Step {
     Command(Wish),
     /// The last step happens again, up to 32 times. So limits are reached.
     Again(u8),
+    /// A member or a newcomer sends a valid body of any kind, or a mutation of it.
+    Sample(u8, Sample),
+    /// The same arrives as the first bytes of a TCP connection.
+    Connection(u8, Sample),
+    /// A member sends a part of a message.
+    Message(u8, Part),
+    /// The driver reports the result of the last output that asked for one.
+    Report(Report),
+}
+
+/// A part of a message, with small numbers, so that parts fit together.
+#[derive(Arbitrary, Clone, Debug)]
+pub struct Part {
+    is_repeated: bool,
+    origin: u8,
+    number: u8,
+    /// The position in its message, or the version of a latest message.
+    shape: u8,
+    topic: u8,
+}
+
+/// An input from the driver that is no datagram.
+#[derive(Arbitrary, Clone, Debug)]
+pub enum Report {
+    /// The host of a member has refused the last Ping.
+    Refused,
+    /// The kernel of a member's host has answered.
+    KernelAnswered,
+    /// The last lifeline has ended, and was open or not.
+    LifelineEnded(bool),
+    /// The seeds resolve to this member.
+    Seed(u8),
 }
 
 /// A SWIM datagram that can be parsed.
@@ -65,27 +102,6 @@ pub struct Claim {
     status: u8,
 }
 
-/// A command of the service.
-#[derive(Arbitrary, Clone, Debug)]
-pub enum Wish {
-    /// Connect to a member.
-    Connect(u8),
-    /// Ping a member.
-    Ping(u8),
-    /// Change the encryption setting.
-    Encrypt(u8),
-    /// Follow which members answer.
-    Follow,
-    /// The clock of this host is set.
-    Clock(u64),
-    /// Look the seeds up.
-    Seeds,
-    /// Change the keys of all members. The cookie is one of a few.
-    Keys(u8, u8),
-    /// The member leaves.
-    Leave,
-}
-
 /// A running node that knows the others.
 pub struct Member {
     node: Node,
@@ -93,6 +109,44 @@ pub struct Member {
     sequence: u64,
     requests: u64,
     up: BTreeSet<NodeName>,
+    down: BTreeSet<NodeName>,
+    is_leaving: bool,
+    secrets: Secrets,
+    last_question: Option<Question>,
+    last_lifeline: Option<LifelineId>,
+    /// Recorded only by tests, because it slows the fuzzer down.
+    reach: Option<Reach>,
+}
+
+/// The random values of the node's last handshakes, as they are encoded. A fuzzer cannot guess them.
+#[derive(Default)]
+struct Secrets {
+    nonce: Option<Vec<u8>>,
+    challenge: Option<Vec<u8>>,
+}
+
+/// What has arrived at a handler of the node.
+#[derive(Default)]
+struct Reach {
+    kinds: BTreeSet<Kind>,
+    commands: BTreeSet<String>,
+    inputs: BTreeSet<String>,
+    /// Whether the node has handed a message of another member to its readers.
+    has_delivered: bool,
+}
+
+/// Returns the element that a byte of the fuzzer selects.
+fn pick<T>(all: &[T], byte: u8) -> &T {
+    &all[usize::from(byte) % all.len()]
+}
+
+/// Returns mostly one of the other members, and sometimes a newcomer or the member itself.
+const fn any_member(byte: u8) -> u8 {
+    if byte < 192 { byte % PEERS + 1 } else { byte % NAMES }
+}
+
+fn first_word(text: &str) -> &str {
+    text.split(|c: char| !c.is_alphanumeric()).next().unwrap_or_default()
 }
 
 /// Returns the cookie of the cluster, or another one.
@@ -102,6 +156,22 @@ fn a_cookie(number: u8) -> Cookie {
 
 fn name(number: u8) -> NodeName {
     NodeName::parse(&format!("n{number}@fuzz")).expect("valid")
+}
+
+fn name_hash(name: &str) -> Vec<u8> {
+    Sha256::digest(name)[..16].to_vec()
+}
+
+fn identity(number: u8) -> Identity {
+    Identity {
+        name: name(number),
+        session: session(number),
+        endpoints: Endpoints::one(addr(number)),
+    }
+}
+
+fn contact(number: u8) -> Contact {
+    Contact { addr: addr(number % NAMES), wanted_name: None }
 }
 
 fn addr(number: u8) -> SocketAddr {
@@ -122,17 +192,22 @@ impl Member {
         let cookie = StretchedCookie::stretch(&a_cookie(0));
         let mut config = Config::new(KeyRing::new(&cookie, &ClusterName::default()));
         config.max_members = MAX_MEMBERS;
-        let identity =
-            Identity { name: name(0), session: session(0), endpoints: Endpoints::one(addr(0)) };
         let now = Instant::default();
-        let node = Node::new(config, identity, [7; 32], now).expect("valid settings");
-        let mut member = Self { node, now, sequence: 0, requests: 0, up: BTreeSet::new() };
-        let assumed = |number| Identity {
-            name: name(number),
-            session: session(number),
-            endpoints: Endpoints::one(addr(number)),
+        let node = Node::new(config, identity(0), [7; 32], now).expect("valid settings");
+        let mut member = Self {
+            node,
+            now,
+            sequence: 0,
+            requests: 0,
+            up: BTreeSet::new(),
+            down: BTreeSet::new(),
+            is_leaving: false,
+            secrets: Secrets::default(),
+            last_question: None,
+            last_lifeline: None,
+            reach: None,
         };
-        member.input(Input::Command(Command::Assume((1..=PEERS).map(assumed).collect())));
+        member.input(Input::Command(Command::Assume((1..=PEERS).map(identity).collect())));
         member
     }
 
@@ -152,13 +227,55 @@ impl Member {
         self.hear_sections(from, kind, &sections(from, kind, body));
     }
 
-    /// Hands in an authentic datagram with any sections, from member 1 to 5.
+    /// Hands in an authentic datagram with any sections, from one of the first 16 names.
     pub fn hear_sections(&mut self, from: u8, kind: u8, sections: &[u8]) {
+        let bytes = self.seal(from, kind, sections);
+        let accepted = self.node.status().counters.datagrams_accepted;
+        self.input(Input::Datagram { from: addr(from), bytes: &bytes });
+        let was_accepted = self.node.status().counters.datagrams_accepted > accepted;
+        let Some(kind) = Kind::from_u8(kind).filter(|_| was_accepted) else { return };
+        // In the other cases, the node accepts a datagram and ignores it.
+        let is_handled = match kind {
+            Kind::Lifeline => false,
+            Kind::LeavingAck => self.is_leaving,
+            _ => !self.is_leaving,
+        };
+        if is_handled && let Some(reach) = &mut self.reach {
+            reach.kinds.insert(kind);
+        }
+    }
+
+    /// Hands in the first bytes of a TCP connection.
+    fn accept(&mut self, from: u8, kind: Kind, body: &[u8]) {
+        let bytes = self.seal(from, kind as u8, &sections(from, kind as u8, body));
+        let is_kept = self.node.accept_lifeline(addr(from), &bytes, self.now);
+        self.check_outputs();
+        if is_kept && let Some(reach) = &mut self.reach {
+            reach.kinds.insert(kind);
+        }
+    }
+
+    fn seal(&mut self, from: u8, kind: u8, sections: &[u8]) -> Vec<u8> {
         self.sequence += 1;
         // Only a Hello has no receiver.
-        let receiver = if kind == 1 { 0 } else { session(0).to_u64() };
-        let bytes = seal(from, kind, receiver, self.sequence, sections);
-        self.input(Input::Datagram { from: addr(from), bytes: &bytes });
+        let receiver = if kind == Kind::Hello as u8 {
+            Session::from_u64(0)
+        } else {
+            self.node.local().session
+        };
+        let mut bytes = vec![1, kind, 0, 0, 0, 0];
+        for number in [session(from).to_u64(), receiver.to_u64(), self.sequence] {
+            bytes.extend(number.to_be_bytes());
+        }
+        bytes.extend(&sections[..sections.len().min(1_178)]);
+        // The others mostly encrypt if this member does. Datagrams about keys must be encrypted.
+        let others_encrypt =
+            self.node.status().encryption != Encryption::Off && !self.sequence.is_multiple_of(8);
+        if others_encrypt || kind == Kind::Keys as u8 {
+            encrypt(bytes)
+        } else {
+            authenticate(bytes)
+        }
     }
 
     /// Takes up to 200 steps, and then two seconds.
@@ -180,16 +297,43 @@ impl Member {
         match step {
             Step::Wait(times) => self.wait(Duration::from_millis(50) * u32::from(*times)),
             Step::Body(from, kind, body) => {
-                self.hear(*from, KINDS[usize::from(*kind) % KINDS.len()], body);
+                self.hear(*from, *pick(Kind::ALL, *kind) as u8, body);
             }
-            Step::Swim(from, swim) => self.hear(*from, 6, &swim.to_bytes()),
+            Step::Swim(from, swim) => self.hear(*from, Kind::Swim as u8, &swim.to_bytes()),
             Step::Garbage(bytes) => self.input(Input::Datagram { from: addr(1), bytes }),
             Step::Command(wish) => {
                 self.requests += 1;
+                self.is_leaving |= matches!(wish, Wish::Leave);
                 self.input(Input::Command(wish.command(RequestId(self.requests))));
             }
             Step::Again(_) => {}
+            Step::Sample(from, sample) => {
+                let from = any_member(*from);
+                let kind = sample.kind() as u8;
+                self.hear_sections(from, kind, &sections(from, kind, &sample.body(&self.secrets)));
+            }
+            Step::Connection(from, sample) => {
+                self.accept(any_member(*from), sample.kind(), &sample.body(&self.secrets));
+            }
+            Step::Message(from, part) => self.hear(*from, Kind::Message as u8, &part.to_bytes()),
+            Step::Report(report) => {
+                if let Some(input) = self.input_of(report) {
+                    self.input(input);
+                }
+            }
         }
+    }
+
+    /// Returns none if the node has not asked for such a report yet.
+    fn input_of(&self, report: &Report) -> Option<Input<'static>> {
+        Some(match *report {
+            Report::Refused => Input::Refused(self.last_question?),
+            Report::KernelAnswered => Input::KernelAnswered(self.last_question?),
+            Report::LifelineEnded(was_open) => {
+                Input::LifelineEnded { lifeline: self.last_lifeline?, was_open }
+            }
+            Report::Seed(number) => Input::SeedsResolved(vec![contact(number)]),
+        })
     }
 
     fn wait(&mut self, duration: Duration) {
@@ -201,19 +345,50 @@ impl Member {
         self.now = end;
     }
 
-    /// Hands in an input, and checks what holds after each.
     fn input(&mut self, input: Input<'_>) {
+        if !self.is_leaving || matches!(input, Input::Command(Command::Leave)) {
+            self.note_input(&input);
+        }
         self.node.handle_input(input, self.now);
+        self.check_outputs();
+    }
+
+    fn note_input(&mut self, input: &Input<'_>) {
+        let Some(reach) = &mut self.reach else { return };
+        reach.inputs.insert(first_word(&format!("{input:?}")).to_owned());
+        if let Input::Command(command) = input {
+            reach.commands.insert(first_word(&format!("{command:?}")).to_owned());
+        }
+    }
+
+    /// Takes the outputs, and checks what holds after each input.
+    fn check_outputs(&mut self) {
         while let Some(output) = self.node.poll_output() {
             match output {
-                Output::Transmit { bytes, .. } => {
-                    assert!(bytes.len() <= chisme_proto::MAX_DATAGRAM)
+                Output::Transmit { bytes, question, .. } => {
+                    assert!(bytes.len() <= chisme_proto::MAX_DATAGRAM);
+                    self.secrets.read(&bytes);
+                    self.last_question = question.or(self.last_question);
+                }
+                Output::AskKernel { question, .. } => self.last_question = Some(question),
+                Output::OpenLifeline { lifeline, .. } => self.last_lifeline = Some(lifeline),
+                Output::Received(Received::Message(message)) if message.from != name(0) => {
+                    if let Some(reach) = &mut self.reach {
+                        reach.has_delivered = true;
+                    }
                 }
                 Output::Event(Event::Up(member)) => {
                     assert!(self.up.insert(member.name.clone()), "up twice: {member:?}");
+                    self.down.remove(&member.name);
                 }
-                Output::Event(Event::Down(member) | Event::Left(member)) => {
+                Output::Event(Event::Down(member)) => {
                     assert!(self.up.remove(&member.name), "it was not up: {member:?}");
+                    self.down.insert(member.name);
+                }
+                // Left follows Down if somebody knows that the member will not return.
+                Output::Event(Event::Left(member)) => {
+                    let was_known = self.up.remove(&member.name) || self.down.remove(&member.name);
+                    assert!(was_known, "it was neither up nor down: {member:?}");
                 }
                 _ => {}
             }
@@ -226,34 +401,37 @@ impl Member {
     }
 }
 
-impl Wish {
-    fn command(&self, request: RequestId) -> Command {
-        match self {
-            Self::Connect(to) => {
-                let contacts = vec![Contact { addr: addr(to % NAMES), wanted_name: None }];
-                Command::Connect { request, contacts }
-            }
-            Self::Ping(number) => Command::Ping { request, name: name(number % NAMES) },
-            Self::Encrypt(n) => {
-                Command::Encrypt(Encryption::ALL[usize::from(*n) % Encryption::ALL.len()])
-            }
-            Self::Follow => Command::FollowContacts,
-            Self::Clock(millis) => Command::SetClock(*millis),
-            Self::Seeds => Command::ResolveSeeds,
-            Self::Keys(how, cookie) => {
-                let cookie = StretchedCookie::stretch(&a_cookie(cookie % 4));
-                let key = KeyRing::new(&cookie, &ClusterName::default()).id();
-                let change = match how % 5 {
-                    0 => KeyChange::None,
-                    1 => KeyChange::Accept(cookie),
-                    2 => KeyChange::Seal(key),
-                    3 => KeyChange::Revoke(key),
-                    _ => KeyChange::Only(key),
-                };
-                Command::ChangeKeys { request, change }
-            }
-            Self::Leave => Command::Leave,
+impl Secrets {
+    /// Takes the nonce of a plain Hello, or the challenge of a plain HelloAck.
+    fn read(&mut self, datagram: &[u8]) {
+        // The header has 30 bytes. The Sender section follows, and then the Body section.
+        let sender_len = usize::from(u16::from_be_bytes([datagram[31], datagram[32]]));
+        let Some(body) = datagram.get(30 + 3 + sender_len + 3..) else { return };
+        // The offsets hold for a nonce of 9 bytes and an IPv4 address.
+        match Kind::from_u8(datagram[1]) {
+            Some(Kind::Hello) => self.nonce = body.get(2..11).map(Vec::from),
+            Some(Kind::HelloAck) => self.challenge = body.get(19..35).map(Vec::from),
+            _ => {}
         }
+    }
+}
+
+impl Part {
+    fn to_bytes(&self) -> Vec<u8> {
+        let origin = any_member(self.origin);
+        // New or Repeated, with one copy.
+        let mut body = vec![u8::from(self.is_repeated), 1];
+        body.extend(name_hash(name(origin).as_str()));
+        body.extend(session(origin).to_u64().to_be_bytes());
+        body.push(self.number % 8 + 1);
+        // Parts before, parts after, and version.
+        body.extend(pick(
+            &[[0, 0, 0], [0, 1, 0], [1, 0, 0], [1, 1, 0], [0, 0, 1], [0, 0, 2]],
+            self.shape,
+        ));
+        body.extend([2, b't', b'0' + self.topic % 4]);
+        body.extend([1, self.number]);
+        body
     }
 }
 
@@ -263,7 +441,7 @@ impl Swim {
         let mut body = vec![message];
         if (2..=5).contains(&message) {
             let about = self.about % PEERS + 1;
-            body.extend(&Sha256::digest(name(about).as_str())[..16]);
+            body.extend(name_hash(name(about).as_str()));
             body.extend(session(about).to_u64().to_be_bytes());
         }
         if message <= 5 {
@@ -317,7 +495,7 @@ fn sections(from: u8, kind: u8, body: &[u8]) -> Vec<u8> {
         bytes.extend(payload);
     }
     // Hello and Proof are padded to 448 bytes, of which 46 are header and tag.
-    if matches!(kind, 1 | 3) && bytes.len() < 402 {
+    if matches!(Kind::from_u8(kind), Some(Kind::Hello | Kind::Proof)) && bytes.len() < 402 {
         let padding = 402_usize.saturating_sub(bytes.len() + 3);
         bytes.push(4);
         bytes.extend((padding as u16).to_be_bytes());
@@ -326,32 +504,33 @@ fn sections(from: u8, kind: u8, body: &[u8]) -> Vec<u8> {
     bytes
 }
 
-fn seal(from: u8, kind: u8, receiver: u64, sequence: u64, sections: &[u8]) -> Vec<u8> {
-    // Datagrams about keys are always encrypted.
-    let is_encrypted = kind == 14;
-    let info = if is_encrypted { "encryption" } else { "datagram" };
+/// Derives the key for `purpose`, and writes its id into the header of a datagram.
+fn key_for(purpose: &str, datagram: &mut [u8]) -> Vec<u8> {
     let mut key = [0; 36];
     Hkdf::<Sha256>::new(None, &[0x5a; 32])
-        .expand(format!("chisme {info} key v1 default").as_bytes(), &mut key)
+        .expand(format!("chisme {purpose} key v1 default").as_bytes(), &mut key)
         .expect("36 bytes are within what HKDF can give");
-    let mut bytes = vec![1, kind];
-    bytes.extend(&key[32..]);
-    for number in [session(from).to_u64(), receiver, sequence] {
-        bytes.extend(number.to_be_bytes());
-    }
-    bytes.extend(&sections[..sections.len().min(1_178)]);
-    if is_encrypted {
-        let salt = [1; 8];
-        let nonce = [&salt, &bytes[6..14], &bytes[22..30]].concat();
-        let nonce: [u8; 24] = nonce.try_into().expect("three times 8 bytes");
-        let mut body = bytes.split_off(30);
-        bytes.extend(salt);
-        let cipher = XChaCha20Poly1305::new_from_slice(&key[..32]).expect("32 bytes");
-        let tag =
-            cipher.encrypt_inout_detached(&XNonce::from(nonce), &bytes, (&mut body[..]).into());
-        return [&bytes[..], &body, &tag.expect("it is short")].concat();
-    }
-    let mac = Hmac::<Sha256>::new_from_slice(&key[..32]).expect("HMAC takes keys of any length");
+    datagram[2..6].copy_from_slice(&key[32..]);
+    key[..32].to_vec()
+}
+
+/// Turns a header and its sections into an encrypted datagram.
+fn encrypt(mut bytes: Vec<u8>) -> Vec<u8> {
+    let key = key_for("encryption", &mut bytes);
+    let salt = [1; 8];
+    let nonce = [&salt, &bytes[6..14], &bytes[22..30]].concat();
+    let nonce: [u8; 24] = nonce.try_into().expect("three times 8 bytes");
+    let mut body = bytes.split_off(30);
+    bytes.extend(salt);
+    let cipher = XChaCha20Poly1305::new_from_slice(&key).expect("32 bytes");
+    let tag = cipher.encrypt_inout_detached(&XNonce::from(nonce), &bytes, (&mut body[..]).into());
+    [&bytes[..], &body, &tag.expect("it is short")].concat()
+}
+
+/// Turns a header and its sections into a plain datagram.
+fn authenticate(mut bytes: Vec<u8>) -> Vec<u8> {
+    let key = key_for("datagram", &mut bytes);
+    let mac = Hmac::<Sha256>::new_from_slice(&key).expect("HMAC takes keys of any length");
     let tag = mac.chain_update(&bytes).finalize().into_bytes();
     bytes.extend(&tag[..16]);
     bytes

@@ -1,0 +1,112 @@
+//! Valid bodies of every kind of datagram, for the fuzzer to mutate. Random bytes rarely get past the parser.
+//!
+//! The bodies are those of the golden vectors, so a new kind or variant is fuzzed as soon as it has a vector.
+
+use std::sync::LazyLock;
+
+use arbitrary::Arbitrary;
+use chisme_proto::Kind;
+
+use crate::{Secrets, any_member, name, name_hash, pick, session};
+
+const GOLDEN_FILES: [&str; 4] = [
+    include_str!("../../../crates/chisme-proto/src/wire/golden.txt"),
+    include_str!("../../../crates/chisme-proto/src/wire/golden_messages.txt"),
+    include_str!("../../../crates/chisme-proto/src/wire/golden_records.txt"),
+    include_str!("../../../crates/chisme-proto/src/wire/golden_sync.txt"),
+];
+
+// Values in the golden vectors that a node accepts only if they match its own state.
+const GOLDEN_NAMES: [&str; 2] = ["n1@host", "n2@host"];
+const GOLDEN_RECORD_OWNER: [u8; 16] = [0x77; 16];
+const GOLDEN_SESSION: [u8; 8] = 0x5152_5354_5556_5758_u64.to_be_bytes();
+const GOLDEN_NONCE: [u8; 9] = [0xfd, 0x28, 0x27, 0x26, 0x25, 0x24, 0x23, 0x22, 0x21];
+const GOLDEN_CHALLENGE: [u8; 16] = [0x33; 16];
+
+/// The maximum number of bytes that are changed in one body.
+const MAX_EDITS: usize = 4;
+
+static BODIES: LazyLock<Vec<(Kind, Vec<u8>)>> = LazyLock::new(|| {
+    let paragraphs = GOLDEN_FILES.iter().flat_map(|file| file.split("\n["));
+    paragraphs.filter_map(parse_vector).collect()
+});
+
+/// A golden body that is adapted to the cluster of the fuzzer, with a few bytes changed.
+#[derive(Arbitrary, Clone, Debug)]
+pub struct Sample {
+    kind: u8,
+    /// Selects one of the vectors of that kind.
+    vector: u8,
+    /// The member that the body is about.
+    about: u8,
+    /// Positions and their new bytes.
+    edits: Vec<(u8, u8)>,
+}
+
+impl Sample {
+    pub(crate) fn kind(&self) -> Kind {
+        *pick(Kind::ALL, self.kind)
+    }
+
+    /// # Panics
+    /// If the kind has no golden vector.
+    pub(crate) fn body(&self, secrets: &Secrets) -> Vec<u8> {
+        let vectors: Vec<_> = BODIES.iter().filter(|(kind, _)| *kind == self.kind()).collect();
+        assert!(
+            !vectors.is_empty(),
+            "{} needs a golden vector in one of GOLDEN_FILES",
+            self.kind()
+        );
+        let mut body = pick(&vectors, self.vector).1.clone();
+
+        let about = any_member(self.about);
+        let member = name(about);
+        for golden in GOLDEN_NAMES {
+            replace(&mut body, &with_length(golden), &with_length(member.as_str()));
+            replace(&mut body, &name_hash(golden), &name_hash(member.as_str()));
+        }
+        replace(&mut body, &GOLDEN_RECORD_OWNER, &name_hash(member.as_str()));
+        replace(&mut body, &GOLDEN_SESSION, &session(about).to_u64().to_be_bytes());
+        if let Some(nonce) = &secrets.nonce {
+            replace(&mut body, &GOLDEN_NONCE, nonce);
+        }
+        if let Some(challenge) = &secrets.challenge {
+            replace(&mut body, &GOLDEN_CHALLENGE, challenge);
+        }
+
+        for &(position, byte) in self.edits.iter().take(MAX_EDITS) {
+            if let Some(position) = usize::from(position).checked_rem(body.len()) {
+                body[position] = byte;
+            }
+        }
+        body
+    }
+}
+
+/// Returns the kind and the Body section of a paragraph. None unless it describes a plain datagram.
+fn parse_vector(paragraph: &str) -> Option<(Kind, Vec<u8>)> {
+    let mut lines = paragraph.lines().skip(1);
+    let kind = lines.next()?.split(' ').nth(1)?;
+    let kind = Kind::from_u8(u8::from_str_radix(kind, 16).ok()?)?;
+    let section = lines.find_map(|line| line.strip_prefix("02 "))?;
+    let digits = section.split(' ').nth(1).unwrap_or_default();
+    let mut body = Vec::new();
+    for start in (0..digits.len()).step_by(2) {
+        body.push(u8::from_str_radix(digits.get(start..start + 2)?, 16).ok()?);
+    }
+    Some((kind, body))
+}
+
+fn with_length(text: &str) -> Vec<u8> {
+    [&[text.len() as u8], text.as_bytes()].concat()
+}
+
+/// Replaces every occurrence of `old`.
+fn replace(bytes: &mut Vec<u8>, old: &[u8], new: &[u8]) {
+    let mut start = 0;
+    while let Some(offset) = bytes[start..].windows(old.len()).position(|window| window == old) {
+        start += offset;
+        bytes.splice(start..start + old.len(), new.iter().copied());
+        start += new.len();
+    }
+}

@@ -1,0 +1,63 @@
+//! Checks that the steps of the target `node` reach every handler of a node. It needs no libFuzzer.
+
+use arbitrary::Unstructured;
+
+use super::*;
+
+/// The number of random inputs. `CHISME_FUZZ_INPUTS` sets another one.
+const INPUTS: u32 = 150;
+
+/// Returns the steps of a pseudo-random input.
+fn random_steps(seed: u32) -> Vec<Step> {
+    let mut bytes = Vec::new();
+    for block in 0..40 {
+        bytes.extend(Sha256::digest(format!("{seed} {block}")));
+    }
+    let mut input = Unstructured::new(&bytes);
+    let mut steps = Vec::new();
+    while !input.is_empty() {
+        steps.push(input.arbitrary().expect("all bytes are a step"));
+    }
+    steps
+}
+
+/// Returns the variants of an enum from its source. Another crate cannot match a non-exhaustive enum exhaustively.
+fn variants<'a>(source: &'a str, declaration: &str) -> Vec<&'a str> {
+    let (_, rest) = source.split_once(declaration).expect("the enum is in this file");
+    let (body, _) = rest.split_once("\n}").expect("it ends");
+    let mut names = Vec::new();
+    for line in body.lines().filter_map(|line| line.strip_prefix("    ")) {
+        if line.starts_with(char::is_uppercase) {
+            names.push(first_word(line));
+        }
+    }
+    assert!(names.len() > 1, "{declaration} has variants");
+    names
+}
+
+#[test]
+fn node_target_reaches_every_kind_command_and_input() {
+    let inputs =
+        std::env::var("CHISME_FUZZ_INPUTS").map_or(INPUTS, |n| n.parse().expect("a number"));
+    let mut reach = Reach::default();
+    for seed in 0..inputs {
+        println!("input {seed}");
+        let mut member = Member::start();
+        member.reach = Some(reach);
+        member.live_through(&random_steps(seed));
+        reach = member.reach.expect("it was set");
+    }
+
+    for kind in Kind::ALL {
+        assert!(reach.kinds.contains(kind), "no datagram of kind {kind} reached its handler");
+    }
+    let commands = include_str!("../../../crates/chisme-proto/src/io/command.rs");
+    for command in variants(commands, "pub enum Command {") {
+        assert!(reach.commands.contains(command), "add Command::{command} to `Wish`");
+    }
+    let inputs = include_str!("../../../crates/chisme-proto/src/io/mod.rs");
+    for input in variants(inputs, "pub enum Input<'a> {") {
+        assert!(reach.inputs.contains(input), "add Input::{input} to `Step`");
+    }
+    assert!(reach.has_delivered, "no message of another member was delivered");
+}
