@@ -22,6 +22,7 @@ mod failure;
 mod form;
 mod guide;
 mod hostile_clients;
+mod idle;
 mod interop;
 mod keys;
 mod messages;

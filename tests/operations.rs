@@ -10,7 +10,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::NamedTempFile;
 
-use crate::harness::cli::CHISME;
+use crate::harness::cli::{CHISME, chisme_json};
 use crate::harness::http::Api;
 use crate::harness::needs;
 use crate::harness::run::clean;
@@ -170,6 +170,28 @@ fn agent_leaves_when_its_terminal_closes() {
     n1.expect("up", "n2@chisme.test", secs(10));
     drop(terminal);
     n1.expect("left", "n2@chisme.test", secs(10));
+}
+
+#[test]
+fn background_agent_outlives_its_shell_and_reloads() {
+    let n1 = Spec::named("n1").bind("127.0.0.1:0").no_seeds().start_ready();
+    let log = n1.dir().join("log");
+    // With job control, the agent is not in the foreground, so it gets no SIGHUP when the shell exits.
+    let command = format!(
+        "set -m; timeout --foreground 120 env --default-signal=HUP {CHISME} agent --name n2@chisme.test \
+         --bind 127.0.0.1:0 --connect none --cookie secret 2>{} & read line",
+        log.display()
+    );
+    let has_logged = |text| std::fs::read_to_string(&log).is_ok_and(|log| log.contains(text));
+    let mut terminal = Terminal::run(&command, &n1);
+    until("it has started", secs(20), || has_logged("is ready"));
+    terminal.press(b"\n");
+    until("it notices the exit of the shell", secs(30), || has_logged("the terminal is gone"));
+    let status = chisme_json(n1.dir(), &["status", "--json", "--node", "n2"]);
+    let pid = Pid::from_raw(status["pid"].to_string().parse().expect("a number"));
+    kill_process(pid.expect("not zero"), Signal::HUP).expect("it runs");
+    until("it has reloaded", secs(10), || has_logged("SIGHUP: neither cookie"));
+    n1.run(&["leave", "--node", "n2"]).expect_success();
 }
 
 #[test]

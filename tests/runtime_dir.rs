@@ -97,3 +97,12 @@ fn root_finds_the_system_agent_despite_other_directories() {
     drop(host.start_agent());
     assert!(host.status().expect_success().contains("system@"));
 }
+
+#[test]
+fn agent_moves_to_the_directory_of_a_new_login() {
+    let Some(host) = Directories::new() else { return };
+    fs::create_dir(host.path("run/user")).expect("the directory is ours");
+    let _agent = host.start_agent();
+    fs::create_dir(host.path("run/user/0")).expect("the directory is ours");
+    until("it has moved", secs(30), || host.status().stdout.contains("/run/user/0/chisme/own@"));
+}

@@ -22,6 +22,11 @@ cpu() {
     local pid
     for pid in "${pids[@]}"; do cat /proc/"$pid"/task/*/schedstat; done | awk '{ sum += $1 } END { printf "%.0f", sum }'
 }
+# How often all threads of all agents have gone to sleep, and so have woken up.
+wakes() {
+    local pid
+    for pid in "${pids[@]}"; do cat /proc/"$pid"/task/*/status; done | awk '/^voluntary_ctxt/ { sum += $2 } END { printf "%.0f", sum }'
+}
 # Bytes that have arrived, headers of IP included.
 arrived() { nft list chain inet chisme in | sed -n 's/.* bytes \([0-9]*\).*/\1/p'; }
 mb() { awk -v k="$1" 'BEGIN { printf "%.1f", k / 1024 }'; }
@@ -39,7 +44,9 @@ for kind in $(kinds); do
     nft add rule inet chisme in counter
     sent0=$(arrived) sent0_at=$(now)
     cpu0=$(cpu) cpu0_at=$(now)
+    wakes0=$(wakes) wakes0_at=$(now)
     sleep "$span"
+    wakes1=$(wakes) wakes1_at=$(now)
     cpu1=$(cpu) cpu1_at=$(now)
     sent1=$(arrived) sent1_at=$(now)
     nft flush chain inet chisme in
@@ -49,6 +56,7 @@ for kind in $(kinds); do
     report "$kind: resident, largest of $n" "$(mb "$(tail -1 <<<"$rss")")" MB "$(target "$kind" "<= 7 MB")"
     report "$kind: CPU" "$(awk -v c=$((cpu1 - cpu0)) -v t=$((cpu1_at - cpu0_at)) -v n="$n" 'BEGIN { printf "%.2f", c / t * 1000 / n }')" \
         ms/s "$(target "$kind" "<= 1 ms/s")"
+    report "$kind: wake-ups" "$(awk -v w=$((wakes1 - wakes0)) -v t=$((wakes1_at - wakes0_at)) -v n="$n" 'BEGIN { printf "%.1f", w / t * 1e9 / n }')" /s -
     report "$kind: IP bytes sent" "$(awk -v b=$((sent1 - sent0)) -v t=$((sent1_at - sent0_at)) -v n="$n" 'BEGIN { printf "%.0f", b / t * 1e9 / n }')" \
         B/s "$(target "$kind" "<= 300 B/s")"
     report "$kind: downs printed meanwhile" "$("${kind}_downs")" "" "$(target "$kind" 0)"

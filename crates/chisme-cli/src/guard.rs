@@ -52,11 +52,21 @@ pub(crate) fn has_terminal(run: Option<Pid>) -> bool {
 /// Returns the process group of this process. None if it belongs to another PID namespace: `getpgrp` of rustix does not allow
 /// for that.
 fn process_group() -> Option<Pid> {
+    id_in_stat(2)
+}
+
+/// Returns the leader of the session of this process. None if it belongs to another PID namespace.
+pub(crate) fn session_leader() -> Option<Pid> {
+    id_in_stat(3)
+}
+
+/// Returns a process id from `/proc/self/stat`. `field` counts from the one after the program name.
+fn id_in_stat(field: usize) -> Option<Pid> {
     let stat = fs::read_to_string("/proc/self/stat").ok()?;
     // The name of the program stands in brackets, and may contain anything.
     let (_, after_name) = stat.rsplit_once(')')?;
-    let group = after_name.split_whitespace().nth(2)?;
-    Pid::from_raw(group.parse().ok()?)
+    let id = after_name.split_whitespace().nth(field)?;
+    Pid::from_raw(id.parse().ok()?)
 }
 
 /// Returns whether this process ignores SIGHUP, as `nohup` arranges it.

@@ -22,6 +22,7 @@ use rustix::process::{Pid, getuid, test_kill_process};
 use serde::{Deserialize, Serialize};
 
 use self::location::is_ours;
+pub(crate) use self::location::session_parents;
 use crate::home::tilde;
 
 /// The maximum length of the path of a Unix socket in bytes, on the system with the lowest limit.
@@ -250,9 +251,14 @@ impl RuntimeDir {
         }
     }
 
-    /// Returns when an agent last started or ended. Cheap enough to call every two seconds.
+    /// Returns when an agent last started or ended.
     pub(crate) fn modified(&self) -> Option<SystemTime> {
         fs::metadata(&self.path).and_then(|metadata| metadata.modified()).ok()
+    }
+
+    /// Returns the path of the directory.
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
     }
 
     /// Returns the descriptions of all agents, including dead ones.

@@ -47,6 +47,7 @@ mod majority;
 mod messages;
 #[cfg(feature = "metrics")]
 mod metrics;
+mod os;
 mod owners;
 mod record;
 mod registration;
@@ -80,6 +81,9 @@ pub use handle::{Cluster, ConnectError, ConnectReport, PingError, Status, Stoppe
 pub use keys::{KeyError, KeyUse};
 pub use majority::Majority;
 pub use messages::{Messages, PublishError};
+/// For the program `chisme`.
+#[doc(hidden)]
+pub use os::AddressWatch;
 pub use record::ChangeError;
 pub use registration::Registration;
 pub use services::{ServiceChange, ServiceWatch, WaitForServicesError};

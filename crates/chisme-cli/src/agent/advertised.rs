@@ -1,23 +1,17 @@
 //! Follows the addresses of interfaces and networks that `--advertise` and `--bind` name.
 
 use std::net::{SocketAddr, UdpSocket};
-use std::time::Duration;
 
-use chisme::Cluster;
-use tokio::time::{MissedTickBehavior, interval};
+use chisme::{AddressWatch, Cluster};
 
 use crate::host_addresses::HostAddress;
 use crate::settings::{advertised, bound};
 
-/// How often the addresses of the host are compared.
-const PERIOD: Duration = Duration::from_secs(2);
-
 /// Advertises the address that an interface has got, until the node stops. `known` are the present ones.
 pub(super) async fn follow(cluster: Cluster, places: Vec<HostAddress>, mut known: Vec<SocketAddr>) {
-    let mut ticks = interval(PERIOD);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut addresses = AddressWatch::start();
     loop {
-        ticks.tick().await;
+        addresses.changed().await;
         // An interface without an address may get the old one again.
         let Ok(now) = advertised(&places) else { continue };
         if now == known {
@@ -40,10 +34,9 @@ pub(super) async fn wait_for_other_bind(
     if !places.iter().any(HostAddress::may_change) {
         std::future::pending::<()>().await;
     }
-    let mut ticks = interval(PERIOD);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut addresses = AddressWatch::start();
     loop {
-        ticks.tick().await;
+        addresses.changed().await;
         let is_gone = known.iter().any(|addr| UdpSocket::bind((addr.ip(), 0)).is_err());
         if !is_gone {
             continue;

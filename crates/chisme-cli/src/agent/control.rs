@@ -4,24 +4,21 @@
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use tokio::net::UnixListener;
 use tokio::sync::watch;
-use tokio::time::{MissedTickBehavior, interval};
 
 use super::reload::CookieFile;
 use super::services::Services;
 use crate::api::server::Server;
 use crate::runtime::{Claim, NodeFile, RuntimeDir};
 
-/// How often the agent looks whether its socket is there.
-const PERIOD: Duration = Duration::from_secs(2);
-
 /// The control socket of an agent.
 pub(super) struct Control {
     /// The directory that the user has named.
     pub(super) runtime_dir: Option<PathBuf>,
+    /// Signals that the directory or the cookie file may have changed.
+    pub(super) changes: watch::Receiver<()>,
     pub(super) node: NodeFile,
     pub(super) claim: Claim,
     pub(super) services: Arc<Services>,
@@ -47,11 +44,12 @@ impl Control {
 
     /// Waits until the socket is gone, or until commands look elsewhere. Returns a new one.
     async fn replaced(&mut self) -> UnixListener {
-        let mut ticks = interval(PERIOD);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut logged_problem = String::new();
         loop {
-            ticks.tick().await;
+            if self.changes.changed().await.is_err() {
+                // The agent is stopping.
+                std::future::pending::<()>().await;
+            }
             match self.replace_if_gone() {
                 Ok(None) => {
                     logged_problem.clear();

@@ -4,12 +4,15 @@
 //! and `notices` into texts for the operator. `messages` keeps the last messages of members. `services` looks after what other programs register, and `saved` keeps it
 //! for the next start. `control` serves the control socket. `siblings` watches the runtime directory, `advertised` the
 //! interfaces of the host, `signals` waits for signals, `reload` handles SIGHUP, `systemd` reports to systemd, and `metrics` to Prometheus.
+//! `dir_changes` wakes `control` and `siblings`, and `os` has the Linux features that replace polling.
 
 mod advertised;
 mod control;
+mod dir_changes;
 pub(crate) mod messages;
 pub(crate) mod metrics;
 pub(crate) mod notices;
+mod os;
 pub(crate) mod reload;
 pub(crate) mod saved;
 pub(crate) mod services;
@@ -185,10 +188,12 @@ async fn run_node(
 
     // The node, with what was set before the last restart
     let cluster_name = settings.args.cluster.to_string();
+    let dir_changes = dir_changes::follow(runtime_dir.clone());
+    let changes = dir_changes.subscribe();
     let mut siblings =
         Siblings::new(runtime_dir.clone(), settings.name.clone(), cluster_name.clone());
     let (siblings_sender, siblings_receiver) = watch::channel(siblings.look());
-    tokio::spawn(siblings.follow(siblings_sender));
+    tokio::spawn(siblings.follow(changes.clone(), siblings_sender));
     let metrics = Metrics::default();
     ::metrics::set_global_recorder(metrics.clone()).context("cannot count")?;
     let started = Instant::now();
@@ -240,7 +245,7 @@ async fn run_node(
     let mut servers = JoinSet::new();
     let owner_api = Server::new("control", router(Arc::clone(&state), Access::Owner))?;
     let cookie_file = Arc::clone(&cookies.file);
-    let control = Control { runtime_dir, node, claim, services, cookie_file };
+    let control = Control { runtime_dir, changes, node, claim, services, cookie_file };
     let control_listener = UnixListener::from_std(control_listener)?;
     servers.spawn(control.serve(control_listener, owner_api, stopping.clone()));
     if let Some(Http { listener, runtime }) = http {
@@ -257,7 +262,7 @@ async fn run_node(
     let systemd = tokio::spawn(systemd::notify(state.cluster.clone()));
 
     let (places, bound) = (settings.args.bind.clone(), settings.bind.clone());
-    let mut reloader = reload::Reloader::new(settings, cookies);
+    let mut reloader = reload::Reloader::new(settings, cookies, dir_changes);
     let ended = tokio::select! {
         ended = until_stopped(&state, &mut signals, &mut reloader) => ended,
         addr = advertised::wait_for_other_bind(&places, &bound) => Err(Ended::Moved(addr)),

@@ -9,6 +9,7 @@ use std::time::Duration;
 use anyhow::bail;
 use chisme::{Cluster, ClusterName, Cookie, Encryption, Record, RecordEdit};
 use chisme_terminal::{UsageError, system};
+use tokio::sync::watch;
 
 use super::state::{AgentState, Origins};
 use crate::cookie::{self, Found};
@@ -127,12 +128,18 @@ impl Cookies {
 pub(crate) struct Reloader {
     settings: Settings,
     cookies: Cookies,
+    /// Makes the agent check its description in the runtime directory, which names the cookie file.
+    dir_changes: watch::Sender<()>,
 }
 
 impl Reloader {
     /// Returns a reloader. `settings` and `cookies` are those in use.
-    pub(crate) const fn new(settings: Settings, cookies: Cookies) -> Self {
-        Self { settings, cookies }
+    pub(crate) const fn new(
+        settings: Settings,
+        cookies: Cookies,
+        dir_changes: watch::Sender<()>,
+    ) -> Self {
+        Self { settings, cookies, dir_changes }
     }
 
     /// Applies the settings of [`RELOADED`](crate::args::RELOADED), and the tags and services of the file. If anything is
@@ -200,6 +207,7 @@ impl Reloader {
         let file = Arc::clone(&self.cookies.file);
         *file.lock().expect("no holder of the lock panics") = CookieFile::of(&self.settings);
         self.cookies = Cookies { file, ..cookies };
+        self.dir_changes.send_replace(());
         Ok(())
     }
 

@@ -6,18 +6,14 @@ use std::time::{Duration, SystemTime};
 use chisme::NodeName;
 use chisme::proto::Sibling;
 use tokio::sync::watch;
-use tokio::time::MissedTickBehavior;
 
 use crate::runtime::{NodeFile, RuntimeDir};
-
-/// How often the directory is checked.
-const PERIOD: Duration = Duration::from_secs(2);
 
 /// A directory that has changed within this time is read again even if its modification time is the
 /// same, because two changes may have the same time stamp.
 const SETTLED_AFTER: Duration = Duration::from_secs(5);
 
-/// Checks the directory periodically. The file access blocks the task, but these few system calls
+/// Checks the directory when it may have changed. The file access blocks the task, but these few system calls
 /// on a memory file system cost less than another thread.
 pub(crate) struct Siblings {
     /// The directory that the user has named.
@@ -49,12 +45,13 @@ impl Siblings {
         self.files.iter().filter_map(sibling).collect()
     }
 
-    /// Updates `current` whenever the siblings change. Never returns.
-    pub(crate) async fn follow(mut self, current: watch::Sender<Vec<Sibling>>) {
-        let mut ticks = tokio::time::interval(PERIOD);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        loop {
-            ticks.tick().await;
+    /// Updates `current` after each signal of `changes`.
+    pub(crate) async fn follow(
+        mut self,
+        mut changes: watch::Receiver<()>,
+        current: watch::Sender<Vec<Sibling>>,
+    ) {
+        while changes.changed().await.is_ok() {
             let found = self.look();
             current.send_if_modified(|known| {
                 let changed = *known != found;

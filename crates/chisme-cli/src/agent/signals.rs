@@ -7,15 +7,19 @@ use rustix::fd::OwnedFd;
 use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
 use tokio::signal::unix::{Signal, SignalKind, signal};
-use tokio::time::{Interval, interval, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
+use super::os;
 use crate::guard;
 
 /// When a terminal closes, SIGHUP comes a moment before it is gone, or after.
 const TERMINAL_CLOSES: Duration = Duration::from_millis(100);
 
-/// How often an agent looks whether it still has the terminal in which it was started.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// How often an agent checks its terminal if it cannot watch the leader of its session.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How often it checks otherwise, because a leader may outlive its terminal.
+const SLOW_POLL_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The signals that an agent handles. They are registered before anything else starts.
 pub(super) struct Signals {
@@ -24,7 +28,6 @@ pub(super) struct Signals {
     hangup: Signal,
     /// Whether the agent leaves when its terminal closes: it has one, and was not started by `nohup`.
     ends_with_terminal: bool,
-    next_look: Interval,
 }
 
 /// The action requested by a signal.
@@ -46,7 +49,6 @@ impl Signals {
             interrupt: signal(SignalKind::interrupt())?,
             hangup: signal(SignalKind::hangup())?,
             ends_with_terminal,
-            next_look: interval(LOOK_EVERY),
         })
     }
 
@@ -69,18 +71,31 @@ impl Signals {
                     }
                     return SignalRequest::Reload;
                 }
-                _ = self.next_look.tick(), if self.ends_with_terminal => {
-                    if !is_terminal_gone() {
-                        continue;
-                    }
+                () = until_terminal_is_gone(), if self.ends_with_terminal => {
                     if timeout(TERMINAL_CLOSES, self.hangup.recv()).await.is_ok() {
                         return SignalRequest::TerminalClosed;
                     }
                     // Its shell has ended without a signal, so the agent goes on. A later SIGHUP asks it to reload.
+                    tracing::info!("the terminal is gone, and the agent keeps running");
                     self.ends_with_terminal = false;
                 }
             }
         }
+    }
+}
+
+/// Waits until this process has lost its terminal. That happens when the leader of its session, usually a shell, exits.
+async fn until_terminal_is_gone() {
+    while !is_terminal_gone() {
+        if let Some(leader) = guard::session_leader() {
+            let Ok(exited) = timeout(SLOW_POLL_INTERVAL, os::exit_of(leader)).await else {
+                continue;
+            };
+            if exited.is_ok() && is_terminal_gone() {
+                return;
+            }
+        }
+        sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -45,8 +45,15 @@ pub(super) fn default_for_agent() -> PathBuf {
     other
 }
 
+/// Returns the directories in which a login of this user creates a session directory.
+pub(crate) fn session_parents() -> Vec<PathBuf> {
+    let mut parents = session_dirs();
+    parents.retain_mut(PathBuf::pop);
+    parents
+}
+
 /// Returns the directories that may belong to a login session of this user, in order of priority.
-pub(super) fn session_dirs() -> Vec<PathBuf> {
+fn session_dirs() -> Vec<PathBuf> {
     let mut dirs = Vec::new();
     if let Some(dir) = env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from)
         && dir.is_absolute()

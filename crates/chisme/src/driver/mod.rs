@@ -26,6 +26,7 @@ pub(crate) use self::publish::Publisher;
 pub(crate) use self::requests::Request;
 use crate::endpoint::Guess;
 use crate::lifeline::{FirstBytes, LifelineEvent, Lifelines};
+use crate::os::Alarm;
 use crate::owners::Owners;
 use crate::seed::Seeds;
 use crate::silence::Silence;
@@ -56,6 +57,7 @@ pub(crate) type SaveCookie = Arc<dyn Fn(Cookie) -> bool + Send + Sync>;
 pub(crate) struct Driver {
     pub(crate) node: Node,
     pub(crate) clock: Clock,
+    pub(crate) alarm: Alarm,
     pub(crate) sockets: Sockets,
     pub(crate) lifelines: Lifelines,
     pub(crate) requests: mpsc::Receiver<Request>,
@@ -205,7 +207,7 @@ impl Driver {
         let due = [node_due, warning_due].into_iter().flatten().min();
         let timer = async {
             match due {
-                Some(due) => tokio::time::sleep_until(due).await,
+                Some(due) => self.alarm.wait(due).await,
                 None => std::future::pending().await,
             }
         };

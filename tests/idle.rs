@@ -1,0 +1,121 @@
+//! An idle agent wakes for datagrams and probes only, and still notices changes on its host.
+//!
+//! The tests count events, not CPU time. Load can add wake-ups to an observation, so they repeat it until one is quiet. Code
+//! that polls never passes.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::time::Duration;
+
+use tempfile::TempDir;
+
+use crate::harness::cli::chisme_json;
+use crate::harness::{Agent, Loopback, Spec, chisme, secs, until};
+
+/// The length of one observation. It covers several probe periods.
+const OBSERVATION: Duration = secs(6);
+
+/// Less than the interval at which an agent reads its runtime directory without an event.
+const WITHOUT_POLL: Duration = secs(30);
+
+/// Returns how often each thread has gone to sleep, by thread id.
+fn sleeps(agent: &Agent) -> BTreeMap<String, u64> {
+    let mut sleeps = BTreeMap::new();
+    let tasks = fs::read_dir(format!("/proc/{}/task", agent.pid().as_raw_nonzero()));
+    for task in tasks.expect("it runs").flatten() {
+        let status = fs::read_to_string(task.path().join("status")).unwrap_or_default();
+        if let Some(count) = field(&status, "voluntary_ctxt_switches:") {
+            sleeps.insert(task.file_name().to_string_lossy().into_owned(), count);
+        }
+    }
+    sleeps
+}
+
+/// Returns the number of `read` system calls. None unless the test runs as root, because the agent is not dumpable.
+fn reads(agent: &Agent) -> Option<u64> {
+    let io = fs::read_to_string(format!("/proc/{}/io", agent.pid().as_raw_nonzero())).ok()?;
+    field(&io, "syscr:")
+}
+
+fn field(text: &str, name: &str) -> Option<u64> {
+    text.lines().find_map(|line| line.strip_prefix(name))?.trim().parse().ok()
+}
+
+/// Observes an agent. Returns the wake-ups of each thread that had any.
+fn observe(agent: &Agent) -> Vec<u64> {
+    let before = sleeps(agent);
+    std::thread::sleep(OBSERVATION);
+    let mut wake_ups = Vec::new();
+    for (thread, count) in sleeps(agent) {
+        wake_ups.push(count - before.get(&thread).unwrap_or(&0));
+    }
+    wake_ups.retain(|count| *count > 0);
+    wake_ups
+}
+
+/// Returns how many reasons to wake up the protocol has given the agent.
+fn protocol_events(agent: &Agent) -> u64 {
+    let status = chisme_json(agent.dir(), &["status", "--json", "--node", &agent.name]);
+    let names = ["datagrams_received", "probes_sent", "probes_repeated", "sync_rounds"];
+    names.iter().map(|name| status["counters"][name].as_u64().expect("a counter")).sum()
+}
+
+#[test]
+fn idle_agent_wakes_only_for_datagrams_and_probes() {
+    let (loopback, dir) = (Loopback::new(), TempDir::new().expect("a directory"));
+    let agents = [1, 2].map(|host| {
+        let spec = Spec::named(&format!("n{host}")).bind(&loopback.at(host));
+        let spec = spec.args(&["--http", "127.0.0.1:0", "--dns", "127.0.0.1:0"]);
+        let spec = spec.runtime_dir(dir.path());
+        if host == 1 { spec.no_seeds() } else { spec.seeds(&[&loopback.at(1)]) }.start_ready()
+    });
+    let agent = &agents[0];
+    agent.expect_view(&["n2@chisme.test"], secs(10));
+    until("only the node's thread wakes, and only for the protocol", secs(120), || {
+        let before = protocol_events(agent);
+        // The agent may still be closing the connection of the command.
+        std::thread::sleep(Duration::from_millis(100));
+        let wake_ups = observe(agent);
+        let events = protocol_events(agent) - before;
+        println!("{wake_ups:?} wake-ups for {events} datagrams and probes");
+        matches!(wake_ups[..], [node] if node <= events)
+    });
+}
+
+#[test]
+fn idle_agent_polls_neither_files_nor_addresses() {
+    // With these settings, the agent follows the addresses of its host. Without seeds, it sends nothing.
+    let guessing = Spec::named("n1").no_seeds().bind("0.0.0.0:0").start_ready();
+    let following = Spec::named("n2").no_seeds().bind("127.0.0.1:0");
+    let following = following.args(&["--advertise", "127.0.0.0/8"]).start_ready();
+    until("they read nothing, and at most the node's thread wakes", secs(120), || {
+        let before = [reads(&guessing), reads(&following)];
+        let wake_ups = observe(&following);
+        let after = [reads(&guessing), reads(&following)];
+        println!("{wake_ups:?} wake-ups; reads: {before:?}, then {after:?}");
+        wake_ups.len() <= 1 && before == after
+    });
+}
+
+#[test]
+fn sleeping_agent_notices_changes_of_its_runtime_directory() {
+    let (loopback, dir) = (Loopback::new(), TempDir::new().expect("a directory"));
+    let run = dir.path().join("run");
+    let first = Spec::named("n1").no_seeds().bind(&loopback.at(1)).runtime_dir(&run).start_ready();
+    until("it sleeps", secs(120), || observe(&first).len() <= 1);
+    fs::rename(&run, dir.path().join("gone")).expect("it is there");
+    until("it has a new socket", WITHOUT_POLL, || chisme(&run, &["status"]).succeeded());
+
+    // The new directory is watched, too: n1 tells a caller the port of a sibling that starts later.
+    until("it sleeps again", secs(120), || observe(&first).len() <= 1);
+    let name = format!("n2@{}", loopback.ip(1));
+    let sibling =
+        Spec::plain(&name).args(&["--name", &name]).cookie("a cookie that only the tests know");
+    let sibling = sibling.no_seeds().bind(&format!("{}:0", loopback.ip(1)));
+    let _sibling = sibling.runtime_dir(&run).start_ready();
+    let caller = Spec::named("n3").no_seeds().bind(&loopback.at(3)).start_ready();
+    let peer = format!("n2@{}", loopback.at(1));
+    until("the caller finds the sibling", WITHOUT_POLL, || {
+        caller.run(&["connect", &peer]).succeeded()
+    });
+}
