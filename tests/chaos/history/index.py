@@ -1,0 +1,169 @@
+"""Looks entries up by kind, round, reader and message."""
+
+import math
+from collections import defaultdict
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from typing import TypeVar
+
+from history.entries import (
+    EVENTS,
+    Checkpoint,
+    Entry,
+    Fault,
+    MemberEvent,
+    Process,
+    Published,
+    Publishing,
+    Reader,
+    ReaderEntry,
+    Received,
+    RoundBegan,
+    RunBegan,
+    Snapshot,
+    Started,
+    Stopped,
+)
+
+# The time of something that did not happen.
+NEVER = math.inf
+
+E = TypeVar("E", bound=Entry)
+
+
+@dataclass(frozen=True)
+class Round:
+    """From the first fault to the checkpoint. A round with one fault is a *single-fault round*."""
+
+    start: float
+    faults: list[Fault]
+    checkpoint: Checkpoint
+
+    @property
+    def end(self) -> float:
+        return self.checkpoint.time
+
+    def contains(self, time: float) -> bool:
+        return self.start <= time <= self.end
+
+    def describe(self) -> str:
+        return "+".join(sorted({fault.value for fault in self.faults}))
+
+
+@dataclass
+class Message:
+    """Everything that is known about one published message."""
+
+    name: str
+    topic: str
+    sender: Process
+    checksum: int
+    sent: float
+    # When the publish request returned, with or without a confirmation.
+    returned: float = NEVER
+    confirmed: bool = False
+    # The sender, and each process that delivered the message to a reader.
+    holders: set[Process] = field(default_factory=set)
+
+
+class History:
+    """The entries of one run, in the order of time."""
+
+    def __init__(self, entries: Iterable[Entry]) -> None:
+        self._by_kind: dict[type, list] = defaultdict(list)
+        self._by_reader: dict[Reader, list[ReaderEntry]] = defaultdict(list)
+        for entry in sorted(entries, key=lambda entry: entry.time):
+            self._by_kind[type(entry)].append(entry)
+            if isinstance(entry, ReaderEntry):
+                self._by_reader[entry.reader].append(entry)
+
+        (began,) = self.all(RunBegan)
+        self.seed = began.seed
+        self.nodes = range(1, began.nodes + 1)
+        self.rounds = self._find_rounds()
+        # By name, in the order in which they were published.
+        self.messages = self._find_messages()
+        self._started = {entry.process: entry.time for entry in self.all(Started)}
+        self._stopped = {entry.process: entry.time for entry in self.all(Stopped)}
+
+    def all(self, kind: type[E]) -> list[E]:
+        return self._by_kind.get(kind, [])
+
+    def during(self, round_: Round, kind: type[E]) -> list[E]:
+        return [entry for entry in self.all(kind) if round_.contains(entry.time)]
+
+    def readers(self, topic: str) -> list[Reader]:
+        return [reader for reader in self._by_reader if reader.topic == topic]
+
+    def seen_by(self, reader: Reader) -> list[ReaderEntry]:
+        return self._by_reader.get(reader, [])
+
+    def single_fault_rounds(self, *faults: Fault) -> list[Round]:
+        """Returns the rounds that had exactly one fault, which is among `faults`."""
+        single = [round_ for round_ in self.rounds if len(round_.faults) == 1]
+        return [round_ for round_ in single if round_.faults[0] in faults]
+
+    def healed_rounds(self) -> list[Round]:
+        """Returns the rounds after which every agent saw all members."""
+        return [round_ for round_ in self.rounds if round_.checkpoint.state.is_whole()]
+
+    def started(self, process: Process) -> float:
+        return self._started[process]
+
+    def joined(self, process: Process) -> float:
+        """Returns when the process first reported another member."""
+        for entry in self.seen_by(Reader(process.node, EVENTS)):
+            if entry.run == process.run and isinstance(entry, Snapshot | MemberEvent):
+                if entry.members_up > 1:
+                    return entry.time
+        return NEVER
+
+    def stopped(self, process: Process) -> float:
+        return self._stopped.get(process, NEVER)
+
+    def process_at(self, node: int, time: float) -> Process:
+        """Returns the last process that the node had started by that time."""
+        process = Process(node, run=1)
+        while self._started.get(Process(node, process.run + 1), NEVER) <= time:
+            process = Process(node, process.run + 1)
+        return process
+
+    def peers_at(self, node: int, time: float) -> set[int]:
+        """Returns the other members that were up according to the events of the node's agent."""
+        run = self.process_at(node, time).run
+        up: set[int] = set()
+        for entry in self.seen_by(Reader(node, EVENTS)):
+            if entry.time > time:
+                break
+            if entry.run != run:
+                continue
+            match entry:
+                case Snapshot():
+                    up = set(entry.up)
+                case MemberEvent(kind="up", peer=int(peer)):
+                    up.add(peer)
+                case MemberEvent(kind="down" | "left", peer=int(peer)):
+                    up.discard(peer)
+        return up - {node}
+
+    def _find_rounds(self) -> list[Round]:
+        rounds = []
+        for began in self.all(RoundBegan):
+            later = [point for point in self.all(Checkpoint) if point.time > began.time]
+            if later:
+                rounds.append(Round(began.time, began.faults, later[0]))
+        return rounds
+
+    def _find_messages(self) -> dict[str, Message]:
+        messages = {}
+        for sent in self.all(Publishing):
+            message = Message(sent.message, sent.topic, sent.process, sent.checksum, sent.time)
+            message.holders.add(sent.process)
+            messages[message.name] = message
+        for answer in self.all(Published):
+            messages[answer.message].returned = answer.time
+            messages[answer.message].confirmed = answer.confirmed
+        for received in self.all(Received):
+            if received.message in messages:
+                messages[received.message].holders.add(Process(received.reader.node, received.run))
+        return messages

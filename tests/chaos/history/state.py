@@ -1,0 +1,121 @@
+"""What the agents report when all faults have ended, and what they should report."""
+
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True)
+class Service:
+    """The service `web` of one agent."""
+
+    port: int
+    status: str
+
+
+@dataclass(frozen=True)
+class Record:
+    """The tags and the service of one agent. Long tag values are abbreviated."""
+
+    tags: dict[str, str]
+    web: Service | None
+
+
+@dataclass(frozen=True)
+class Member:
+    """A member that is up."""
+
+    node: int
+    state: str
+    address: str
+    record: Record
+
+
+@dataclass(frozen=True)
+class Keys:
+    """The key ids of one agent, and a checksum of its cookie file."""
+
+    sealing: str
+    accepted: list[str]
+    cookie_file: int
+
+
+@dataclass(frozen=True)
+class AgentState:
+    """What one agent reports."""
+
+    node: int
+    # Sorted by node.
+    members: list[Member]
+    # The sorted addresses of the service `web`. None if the DNS server did not answer.
+    dns: list[str] | None
+    # The message that a new subscriber gets first, for each topic that has one.
+    latest: dict[str, str]
+    # None if the agent did not answer.
+    keys: Keys | None
+
+
+@dataclass(frozen=True)
+class ClusterState:
+    """What all agents report, next to the truth as the lab knows it.
+
+    Each `*_mismatch` method describes the first difference, or returns None.
+    """
+
+    agents: list[AgentState]
+    expected_members: list[Member]
+    expected_dns: list[str]
+
+    def is_whole(self) -> bool:
+        return self.view_mismatch() is None
+
+    def is_converged(self) -> bool:
+        mismatches = [
+            self.view_mismatch(),
+            self.record_mismatch(),
+            self.dns_mismatch(),
+            self.latest_mismatch(),
+        ]
+        return not any(mismatches)
+
+    def view_mismatch(self) -> str | None:
+        for agent in self.agents:
+            seen = {member.node: member for member in agent.members}
+            for expected in self.expected_members:
+                member = seen.pop(expected.node, None)
+                if member is None:
+                    return f"n{agent.node} does not see n{expected.node}"
+                if member.state != expected.state or member.address != expected.address:
+                    return f"n{agent.node} sees n{member.node} {member.state} at {member.address}"
+            if seen:
+                return f"n{agent.node} sees n{min(seen)}, which does not exist"
+        return None
+
+    def record_mismatch(self) -> str | None:
+        expected = {member.node: member.record for member in self.expected_members}
+        for agent in self.agents:
+            for member in agent.members:
+                if member.record != expected.get(member.node):
+                    return f"n{agent.node} has an outdated {member.record} of n{member.node}"
+        return None
+
+    def dns_mismatch(self) -> str | None:
+        for agent in self.agents:
+            if agent.dns != self.expected_dns:
+                return f"n{agent.node} answers {agent.dns} instead of {self.expected_dns}"
+        return None
+
+    def latest_mismatch(self) -> str | None:
+        first = self.agents[0]
+        for agent in self.agents:
+            if agent.latest != first.latest:
+                return f"n{agent.node} has {agent.latest}, and n{first.node} has {first.latest}"
+        return None
+
+    def keys(self) -> dict[int, Keys]:
+        """Returns the keys of each agent that answered."""
+        return {agent.node: agent.keys for agent in self.agents if agent.keys is not None}
+
+    def is_split_by_keys(self) -> bool:
+        """Returns whether some agent rejects the key with which another agent seals."""
+        all_keys = self.keys().values()
+        sealing = {keys.sealing for keys in all_keys}
+        return any(not sealing.issubset(keys.accepted) for keys in all_keys)

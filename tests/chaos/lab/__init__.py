@@ -1,0 +1,1 @@
+"""Runs real agents under random faults and records a history. It judges nothing."""

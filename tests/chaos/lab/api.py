@@ -1,0 +1,117 @@
+"""A client of an agent's HTTP API, over its Unix socket."""
+
+import asyncio
+import json
+import zlib
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from history.state import Record, Service
+
+MAX_EVENT_BYTES = 1 << 20
+# Longer tag values are recorded as a checksum, which keeps the history readable.
+MAX_RECORDED_TAG = 16
+
+
+class RequestFailed(Exception):
+    """The agent did not answer with status 200. The request may still have had its effect."""
+
+
+@dataclass(frozen=True)
+class ServerSentEvent:
+    id: str | None
+    # None if the event only carries an id.
+    data: Any
+
+
+class Api:
+    """Requests have no timeout, because a frozen agent answers when it continues."""
+
+    def __init__(self, runtime_dir: Path) -> None:
+        self._runtime_dir = runtime_dir
+
+    async def request(self, method: str, path: str, body: Any = None) -> Any:
+        """Returns the JSON of the response."""
+        async with self._open(method, path, body, {}) as response:
+            content = await response.read()
+        try:
+            return json.loads(content)
+        except ValueError as error:
+            raise RequestFailed("the response is incomplete") from error
+
+    @asynccontextmanager
+    async def follow(self, path: str, last_id: str | None = None) -> AsyncIterator["EventStream"]:
+        headers = {} if last_id is None else {"Last-Event-ID": last_id}
+        async with self._open("GET", path, None, headers) as response:
+            yield EventStream(response)
+
+    @asynccontextmanager
+    async def _open(
+        self, method: str, path: str, body: Any, headers: dict[str, str]
+    ) -> AsyncIterator[asyncio.StreamReader]:
+        socket = next(self._runtime_dir.glob("*.sock"), None)
+        if socket is None:
+            raise RequestFailed("the agent has no socket")
+        content = "" if body is None else json.dumps(body)
+        # With HTTP/1.0 the response is not chunked, and ends with the connection.
+        lines = [f"{method} {path} HTTP/1.0", "Host: localhost", f"Content-Length: {len(content)}"]
+        lines += [f"{name}: {value}" for name, value in headers.items()]
+        try:
+            reader, writer = await asyncio.open_unix_connection(socket, limit=MAX_EVENT_BYTES)
+            try:
+                writer.write("\r\n".join([*lines, "", content]).encode())
+                head = await reader.readuntil(b"\r\n\r\n")
+                status = int(head.split()[1])
+                if status != 200:
+                    raise RequestFailed(f"status {status}")
+                yield reader
+            finally:
+                writer.close()
+        except (OSError, EOFError) as error:
+            raise RequestFailed(str(error)) from error
+
+
+class EventStream:
+    def __init__(self, response: asyncio.StreamReader) -> None:
+        self._response = response
+
+    async def next(self) -> ServerSentEvent:
+        """Waits for an event. At the end of the stream, `Api.follow` raises `RequestFailed`."""
+        block = await self._response.readuntil(b"\n\n")
+        fields = {}
+        for line in block.decode().splitlines():
+            name, _, value = line.partition(": ")
+            fields[name] = value
+        return ServerSentEvent(fields.get("id"), json.loads(fields.get("data", "null")))
+
+
+def node_name(node: int) -> str:
+    return f"n{node}@lab.test"
+
+
+def node_number(name: str) -> int:
+    return int(name.removeprefix("n").removesuffix("@lab.test"))
+
+
+def message_name(data: str) -> str:
+    return data.split(" ")[0]
+
+
+def checksum(text: str) -> int:
+    return zlib.crc32(text.encode())
+
+
+def abbreviate(tag_value: str) -> str:
+    return tag_value if len(tag_value) <= MAX_RECORDED_TAG else f"crc:{checksum(tag_value)}"
+
+
+def parse_record(member: Any) -> Record:
+    """Returns the record of one element of `/v1/members`."""
+    tags = {key: abbreviate(value) for key, value in member["tags"].items()}
+    for service in member["services"]:
+        if service["name"] == "web":
+            return Record(tags, Service(service["port"], service["status"]))
+    return Record(tags, web=None)

@@ -1,0 +1,172 @@
+"""The end of a round: waits for the agents to converge, and records what they report."""
+
+import asyncio
+import os
+from collections import Counter
+from collections.abc import Callable
+from signal import SIGKILL, SIGTERM
+
+from history.deliveries import deliveries
+from history.entries import SETTINGS, Checkpoint, Healed, Repairing
+from history.index import NEVER, History
+from history.state import AgentState, ClusterState, Keys, Member
+from lab import dns
+from lab.api import RequestFailed, checksum, message_name, node_number, parse_record
+from lab.cluster import Cluster
+from lab.host import AGENT_PORT, DNS_PORT, Host
+
+# The limits of the timing promises about healing, in seconds. First the agents converge, and
+# then the remaining messages arrive.
+CONVERGENCE_TIMEOUT = 60
+DELIVERY_TIMEOUT = 25
+# Agents that reject each other's keys cannot converge, so the lab gives up sooner.
+LOCKOUT_TIMEOUT = 10
+# A new agent is a newcomer for up to 10 s (PROTOCOL.md, Messages), and the single-fault promises
+# are about a cluster at rest.
+WARM_UP = 12
+# Writes also happen while the cluster heals.
+WRITING_AFTER_HEALING = 1
+POLL_SECONDS = 0.1
+
+
+async def checkpoint(cluster: Cluster, round_start: float) -> Checkpoint:
+    """Call it when all faults have ended. The writers are paused afterwards."""
+    recorder = cluster.recorder
+    healed = recorder.now()
+    recorder.add(Healed(healed))
+    for host in cluster.hosts:
+        # The history has the unexpected exit. The other promises need a complete cluster.
+        if not host.is_running():
+            await host.stop(SIGKILL)
+            await host.start()
+
+    pausing = asyncio.create_task(_pause_writers(cluster))
+    state = await _observe_until(cluster, ClusterState.is_whole, healed)
+    seconds_to_agree = round(recorder.now() - healed, 3) if state.is_whole() else None
+    await pausing
+    state = await _observe_until(cluster, ClusterState.is_converged, healed)
+    if state.is_whole():
+        await _await_deliveries(cluster, round_start)
+        state = await _observe_until(cluster, ClusterState.is_converged, healed)
+
+    entry = Checkpoint(recorder.now(), state, seconds_to_agree, os.getloadavg()[0])
+    recorder.add(entry)
+    for host in cluster.hosts:
+        host.record_usage()
+    return entry
+
+
+async def repair(cluster: Cluster, state: ClusterState) -> None:
+    """Does what an operator does after a failed key rotation, or if the cluster stays apart.
+
+    The agents that need it get the most common cookie and a restart.
+    """
+    ((cookie, _),) = Counter(host.cookie() for host in cluster.hosts).most_common(1)
+    keys = state.keys()
+    if any(host.cookie() != cookie for host in cluster.hosts) or state.is_split_by_keys():
+        hosts = []
+        for host in cluster.hosts:
+            has_one_key = host.node in keys and len(keys[host.node].accepted) == 1
+            if host.cookie() != cookie or not has_one_key:
+                hosts.append(host)
+    elif not state.is_whole():
+        hosts = cluster.hosts
+    else:
+        return
+
+    recorder = cluster.recorder
+    recorder.add(Repairing(recorder.now(), [host.node for host in hosts]))
+    await asyncio.gather(*(host.stop(SIGTERM) for host in hosts))
+    for host in hosts:
+        host.set_cookie(cookie)
+        await host.start()
+    await warm_up(cluster)
+
+
+async def warm_up(cluster: Cluster) -> None:
+    """Waits until agents that have just started form a cluster at rest."""
+    state = await _observe_until(cluster, ClusterState.is_whole, cluster.recorder.now())
+    if mismatch := state.view_mismatch():
+        raise RuntimeError(f"the cluster does not form, although there is no fault: {mismatch}")
+    await asyncio.sleep(WARM_UP)
+
+
+async def _pause_writers(cluster: Cluster) -> None:
+    await asyncio.sleep(WRITING_AFTER_HEALING)
+    await asyncio.gather(*(writer.pause() for writer in cluster.writers))
+
+
+async def _observe_until(
+    cluster: Cluster, condition: Callable[[ClusterState], bool], since: float
+) -> ClusterState:
+    """Returns the first state that meets the condition, or the last one before the timeout."""
+    while True:
+        state = await _observe(cluster)
+        elapsed = cluster.recorder.now() - since
+        timeout = LOCKOUT_TIMEOUT if state.is_split_by_keys() else CONVERGENCE_TIMEOUT
+        if condition(state) or elapsed > timeout:
+            return state
+        # Poll less often as time passes, to leave the CPU to the agents.
+        await asyncio.sleep(max(POLL_SECONDS, elapsed / 5))
+
+
+async def _await_deliveries(cluster: Cluster, round_start: float) -> None:
+    """Waits until each reader has each message of the round, or a `missed`."""
+    recorder = cluster.recorder
+    deadline = recorder.now() + DELIVERY_TIMEOUT
+    # The readers need a moment to get what their agents have just reported.
+    await asyncio.sleep(1)
+    while recorder.now() < deadline:
+        of_round = deliveries(History(recorder.entries), round_start, NEVER)
+        if all(delivery.settled < NEVER for delivery in of_round):
+            return
+        await asyncio.sleep(3)
+
+
+async def _observe(cluster: Cluster) -> ClusterState:
+    agents = await asyncio.gather(*(_observe_agent(cluster, host) for host in cluster.hosts))
+    members = []
+    instances = []
+    for writer in cluster.writers:
+        address = cluster.network.address(writer.host.node)
+        members.append(Member(writer.host.node, "alive", f"{address}:{AGENT_PORT}", writer.record))
+        if writer.record.web is not None and writer.record.web.status == "running":
+            instances.append(address)
+    return ClusterState(agents, members, sorted(instances))
+
+
+async def _observe_agent(cluster: Cluster, host: Host) -> AgentState:
+    address = cluster.network.address(host.node)
+    answer = await asyncio.to_thread(dns.resolve, address, DNS_PORT, "web.service.chisme.internal")
+    try:
+        members = await _members(host)
+        return AgentState(host.node, members, answer, await _latest(host), await _keys(host))
+    except RequestFailed:
+        return AgentState(host.node, members=[], dns=answer, latest={}, keys=None)
+
+
+async def _members(host: Host) -> list[Member]:
+    members = []
+    for member in await host.api.request("GET", "/v1/members"):
+        if member["state"] in ("alive", "suspect"):
+            node = node_number(member["name"])
+            members.append(Member(node, member["state"], member["addrs"][0], parse_record(member)))
+    return sorted(members, key=lambda member: member.node)
+
+
+async def _latest(host: Host) -> dict[str, str]:
+    latest = {}
+    for topic in SETTINGS:
+        async with host.api.follow(f"/v1/messages/{topic}") as stream:
+            first = await stream.next()
+        # Without a latest message, the first event only carries an id.
+        if first.data is not None and first.data["event"] == "message":
+            latest[topic] = message_name(first.data["data"])
+    return latest
+
+
+async def _keys(host: Host) -> Keys:
+    status = await host.api.request("GET", "/v1/status")
+    (sealing,) = [key["key"] for key in status["keys"] if key["seals"]]
+    accepted = [key["key"] for key in status["keys"]]
+    return Keys(sealing, accepted, cookie_file=checksum(host.cookie()))

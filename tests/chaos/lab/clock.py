@@ -1,0 +1,27 @@
+"""Gives each host a system time of its own, by preloading `clock.c`."""
+
+import struct
+import subprocess
+from pathlib import Path
+
+
+def build_library(folder: Path) -> Path:
+    library = folder / "clock.so"
+    source = Path(__file__).with_name("clock.c")
+    subprocess.run(["cc", "-shared", "-fPIC", "-O1", "-o", library, source, "-ldl"], check=True)
+    return library
+
+
+class Clock:
+    """The system time of the processes that are started with `environment`."""
+
+    def __init__(self, library: Path, offset_file: Path) -> None:
+        self.environment = {"LD_PRELOAD": str(library), "CLOCK_OFFSET_FILE": str(offset_file)}
+        self._offset_file = offset_file
+        offset_file.touch()
+        self.set_offset(0)
+
+    def set_offset(self, seconds: int) -> None:
+        # Processes have mapped the file, so it must not be truncated or replaced.
+        with self._offset_file.open("r+b") as file:
+            file.write(struct.pack("q", seconds))

@@ -1,0 +1,62 @@
+"""The parts of the lab that faults and checkpoints work on."""
+
+import random
+import secrets
+
+from history.entries import CACHE, EVENTS, SETTINGS, Connection, Led, Reader
+from lab import clock
+from lab.host import Host
+from lab.leaders import find_terms
+from lab.network import Network
+from lab.options import Options
+from lab.readers import Follower
+from lab.recorder import Recorder
+from lab.writers import Writer
+
+
+class Cluster:
+    """The network, the hosts, and the clients on each host."""
+
+    def __init__(self, options: Options, size: int, rng: random.Random) -> None:
+        self.nodes = range(1, size + 1)
+        self.recorder = Recorder(options.folder)
+        self.network = Network(self.recorder)
+        self.hosts: list[Host] = []
+        self.writers: list[Writer] = []
+        self.followers: list[Follower] = []
+
+        clock_library = clock.build_library(options.folder)
+        cookie = secrets.token_hex(32)
+        for node in self.nodes:
+            host = Host(node, size, options, clock_library, self.recorder)
+            host.set_cookie(cookie)
+            self.hosts.append(host)
+            self.writers.append(Writer(host, self.recorder, fork(rng)))
+            for reader in _readers(node):
+                self.followers.append(Follower(reader, host, self.recorder, fork(rng)))
+
+    async def start(self) -> None:
+        await self.network.create(self.nodes)
+        for host in self.hosts:
+            await host.start()
+
+    def record_logs(self) -> None:
+        """Adds what the logs say to the history. Call it once, after the hosts have stopped."""
+        for host in self.hosts:
+            host.record_panics()
+            for term in find_terms(host.leader_log.read_text().splitlines()):
+                since = self.recorder.since_start(term.since)
+                until = self.recorder.since_start(term.until)
+                self.recorder.add(Led(since, host.node, until))
+
+
+def fork(rng: random.Random) -> random.Random:
+    """Returns a generator for one task, so that the order of tasks does not change its choices."""
+    return random.Random(rng.getrandbits(64))
+
+
+def _readers(node: int) -> list[Reader]:
+    readers = [Reader(node, topic) for topic in SETTINGS]
+    for topic in (EVENTS, CACHE):
+        readers += [Reader(node, topic, connection) for connection in Connection]
+    return readers

@@ -1,0 +1,60 @@
+"""A minimal DNS client for A records, over UDP (RFC 1035)."""
+
+import socket
+import struct
+
+ATTEMPTS = 3
+TIMEOUT_SECONDS = 2
+
+TYPE_A = 1
+CLASS_IN = 1
+# Id, flags, and the numbers of questions, answers, authority and additional records.
+HEADER = struct.Struct(">6H")
+# What follows the name of a record: type, class, TTL, and the length of the data.
+RECORD = struct.Struct(">HHIH")
+# A length byte from this value on begins a two-byte pointer to an earlier name.
+POINTER = 0xC0
+
+
+def resolve(server: str, port: int, name: str) -> list[str] | None:
+    """Returns the sorted addresses of a name, or None if the server does not answer. Blocks."""
+    query = HEADER.pack(1, 0, 1, 0, 0, 0)
+    for label in name.split("."):
+        query += bytes([len(label)]) + label.encode()
+    query += b"\0" + struct.pack(">HH", TYPE_A, CLASS_IN)
+
+    for _ in range(ATTEMPTS):
+        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as udp:
+            udp.settimeout(TIMEOUT_SECONDS)
+            try:
+                udp.connect((server, port))
+                udp.send(query)
+                response = udp.recv(4096)
+            except OSError:
+                continue
+        # The response repeats the header and the question, so its answers begin there.
+        return _addresses(response, offset=len(query))
+    return None
+
+
+def _addresses(response: bytes, offset: int) -> list[str]:
+    _, _, _, answers, _, _ = HEADER.unpack_from(response)
+    addresses = []
+    for _ in range(answers):
+        offset = _skip_name(response, offset)
+        kind, _, _, length = RECORD.unpack_from(response, offset)
+        offset += RECORD.size
+        if kind == TYPE_A:
+            addresses.append(socket.inet_ntoa(response[offset : offset + length]))
+        offset += length
+    return sorted(addresses)
+
+
+def _skip_name(response: bytes, offset: int) -> int:
+    while True:
+        length = response[offset]
+        if length == 0:
+            return offset + 1
+        if length >= POINTER:
+            return offset + 2
+        offset += 1 + length

@@ -1,0 +1,208 @@
+"""The faults. Each one ends by itself.
+
+In a single-fault round, a fault stays within the limits for which the guides promise that no
+member is reported down and no message is lost. In a mixed round it goes beyond them.
+"""
+
+import asyncio
+import itertools
+import random
+from collections.abc import Awaitable, Callable, Iterable
+from dataclasses import dataclass
+from signal import SIGKILL, SIGTERM, Signals
+
+from history.entries import ClockSet, Fault, Link, Process, Rotated
+from lab.cluster import Cluster
+from lab.host import Host
+from lab.network import Impairment
+
+HOUR = 3600
+MONTH = 30 * 24 * HOUR
+# How long an instant fault may take to show its effects, in seconds.
+AFTERMATH = 3
+
+
+@dataclass(frozen=True)
+class Context:
+    """What one fault works with."""
+
+    cluster: Cluster
+    rng: random.Random
+    is_single: bool
+    # The hosts that may be stopped or frozen. All faults of a round share this list.
+    available: list[Host]
+    # The agents that ran when the round began.
+    veterans: list[Process]
+
+    def take_hosts(self, count: int) -> list[Host]:
+        """Reserves up to `count` hosts. The caller returns them to `available`."""
+        shuffled = self.rng.sample(self.cluster.hosts, len(self.cluster.hosts))
+        taken = [host for host in shuffled if host in self.available][:count]
+        for host in taken:
+            self.available.remove(host)
+        return taken
+
+    def split_nodes(self) -> tuple[list[int], list[int]]:
+        """Returns a random minority and the other nodes."""
+        nodes = self.rng.sample(self.cluster.nodes, len(self.cluster.nodes))
+        size = self.rng.choice([1, 1, 2, len(nodes) // 2])
+        return nodes[:size], nodes[size:]
+
+
+async def kill(context: Context) -> None:
+    """Kills agents, and starts them again."""
+    count = 1 if context.is_single else context.rng.choice([1, 1, 2, 3])
+    downtimes = [4, 6] if context.is_single else [0, 0, 1, 5, 20]
+    restarts = []
+    for host in context.take_hosts(count):
+        restarts.append(_restart(context, host, SIGKILL, context.rng.choice(downtimes)))
+    await asyncio.gather(*restarts)
+
+
+async def leave(context: Context) -> None:
+    """Restarts agents gracefully, one after the other."""
+    for _ in range(context.rng.choice([1, 3, 5])):
+        downtime = context.rng.choice([0, 0, 1, 4])
+        for host in context.take_hosts(1):
+            await _restart(context, host, SIGTERM, downtime)
+        await asyncio.sleep(context.rng.choice([1, 2]))
+
+
+async def restart_all(context: Context) -> None:
+    """Stops all agents at once, and starts them at different times."""
+    how = context.rng.choice([SIGKILL, SIGTERM])
+    restarts = []
+    for host in context.take_hosts(len(context.cluster.hosts)):
+        restarts.append(_restart(context, host, how, context.rng.uniform(1, 4)))
+    await asyncio.gather(*restarts)
+
+
+async def freeze(context: Context) -> None:
+    """Suspends agents with SIGSTOP. The kernels of their hosts still answer."""
+    if context.is_single:
+        count = 1
+        seconds = context.rng.uniform(1, 9)
+    else:
+        count = context.rng.choice([1, 1, 2])
+        seconds = context.rng.choice([1, 4, 12, 25, 70])
+    hosts = context.take_hosts(count)
+    for host in hosts:
+        host.freeze()
+    await asyncio.sleep(seconds)
+    for host in hosts:
+        host.thaw()
+    context.available.extend(hosts)
+
+
+async def partition(context: Context) -> None:
+    """Drops all packets between a minority and the other nodes."""
+    minority, majority = context.split_nodes()
+    if context.is_single:
+        seconds = context.rng.uniform(3, 45)
+    else:
+        seconds = context.rng.choice([3, 8, 20, 40, 75])
+    links = _both_directions(itertools.product(minority, majority))
+    await _impair(context, Impairment(blocked=links), seconds)
+
+
+async def one_way(context: Context) -> None:
+    """Drops all packets from one side to the other, but none in the opposite direction."""
+    sources, targets = context.rng.sample(context.split_nodes(), 2)
+    links = [Link(source, target) for source in sources for target in targets]
+    await _impair(context, Impairment(blocked=links), context.rng.choice([3, 8, 20, 40]))
+
+
+async def partial(context: Context) -> None:
+    """Separates two sides that one node still bridges, or random pairs of nodes."""
+    if context.rng.random() < 0.5:
+        minority, (_bridge, *majority) = context.split_nodes()
+        pairs = list(itertools.product(minority, majority))
+    else:
+        all_pairs = itertools.combinations(context.cluster.nodes, 2)
+        pairs = [pair for pair in all_pairs if context.rng.random() < 0.45]
+    links = _both_directions(pairs)
+    await _impair(context, Impairment(blocked=links), context.rng.choice([8, 20, 40]))
+
+
+async def loss(context: Context) -> None:
+    """Drops a share of all packets."""
+    percent = 30 if context.is_single else context.rng.choice([10, 30, 50, 70])
+    await _impair(context, Impairment(loss_percent=percent), context.rng.choice([15, 30]))
+
+
+async def address(context: Context) -> None:
+    """Gives a host another address while its agent runs. The host keeps the new address."""
+    await context.cluster.network.change_address(context.rng.choice(context.cluster.nodes))
+    await asyncio.sleep(AFTERMATH)
+
+
+async def clock(context: Context) -> None:
+    """Steps the system time of a host. The host keeps the wrong time."""
+    recorder = context.cluster.recorder
+    host = context.rng.choice(context.cluster.hosts)
+    offset = context.rng.choice([0, 0, -5, 90, -90, HOUR, -HOUR, MONTH, -MONTH])
+    host.clock.set_offset(offset)
+    recorder.add(ClockSet(recorder.now(), host.node, offset))
+    await asyncio.sleep(AFTERMATH)
+
+
+async def rotate(context: Context) -> None:
+    """Runs `chisme keys rotate`.
+
+    As the guide advises, the command does not talk to an agent that has just started.
+    """
+    recorder = context.cluster.recorder
+    shuffled = context.rng.sample(context.cluster.hosts, len(context.cluster.hosts))
+    veterans = [host for host in shuffled if host.process in context.veterans]
+    running = [host for host in veterans if host.ready.is_set()]
+    if not running:
+        return
+    host = running[0]
+    process = host.process
+    began = recorder.now()
+    result = await host.run_command("keys", "rotate", "--timeout=8s")
+    recorder.add(Rotated(recorder.now(), began, process, result.returncode, result.stdout))
+    await asyncio.sleep(AFTERMATH)
+
+
+@dataclass(frozen=True)
+class Recipe:
+    """How to inject a fault, and how often it is chosen in each kind of round."""
+
+    inject: Callable[[Context], Awaitable[None]]
+    single_weight: int
+    mixed_weight: int
+
+
+RECIPES = {
+    Fault.KILL: Recipe(kill, single_weight=1, mixed_weight=3),
+    Fault.LEAVE: Recipe(leave, single_weight=1, mixed_weight=3),
+    Fault.RESTART_ALL: Recipe(restart_all, single_weight=0, mixed_weight=1),
+    Fault.FREEZE: Recipe(freeze, single_weight=2, mixed_weight=2),
+    Fault.PARTITION: Recipe(partition, single_weight=1, mixed_weight=3),
+    Fault.ONE_WAY: Recipe(one_way, single_weight=0, mixed_weight=1),
+    Fault.PARTIAL: Recipe(partial, single_weight=1, mixed_weight=1),
+    Fault.LOSS: Recipe(loss, single_weight=1, mixed_weight=2),
+    Fault.ADDRESS: Recipe(address, single_weight=1, mixed_weight=1),
+    Fault.CLOCK: Recipe(clock, single_weight=1, mixed_weight=1),
+    Fault.ROTATE: Recipe(rotate, single_weight=1, mixed_weight=1),
+}
+
+
+async def _restart(context: Context, host: Host, how: Signals, downtime: float) -> None:
+    await host.stop(how)
+    await asyncio.sleep(downtime)
+    await host.start()
+    context.available.append(host)
+
+
+async def _impair(context: Context, impairment: Impairment, seconds: float) -> None:
+    async with context.cluster.network.impaired(impairment):
+        await asyncio.sleep(seconds)
+
+
+def _both_directions(pairs: Iterable[tuple[int, int]]) -> list[Link]:
+    links = []
+    for one, other in pairs:
+        links += [Link(one, other), Link(other, one)]
+    return links

@@ -1,0 +1,109 @@
+"""The hosts' network.
+
+Host N is a network namespace with the address 10.0.N.2 or 10.0.N.3. The lab's own namespace
+routes between the hosts, so one nftables chain decides which packets pass.
+"""
+
+import asyncio
+import subprocess
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from history.entries import AddressChanged, Link, LinksChanged, LinksChanging
+from lab.recorder import Recorder
+
+
+@dataclass
+class Impairment:
+    """What one fault does to the network."""
+
+    blocked: list[Link] = field(default_factory=list)
+    loss_percent: int = 0
+
+
+def possible_addresses(node: int) -> list[str]:
+    return [f"10.0.{node}.2", f"10.0.{node}.3"]
+
+
+def enter_host(node: int) -> list[str]:
+    """Returns the prefix of a command that runs on this host."""
+    return ["nsenter", f"--net=/run/netns/h{node}"]
+
+
+class Network:
+    def __init__(self, recorder: Recorder) -> None:
+        self._recorder = recorder
+        self._addresses: dict[int, str] = {}
+        self._impairments: list[Impairment] = []
+        # Faults overlap, and their changes must take effect in order.
+        self._lock = asyncio.Lock()
+
+    async def create(self, nodes: range) -> None:
+        # Hides the names of the namespaces from other runs.
+        await _run(["mount", "-t", "tmpfs", "tmpfs", "/run"])
+        Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
+        for node in nodes:
+            commands = [
+                f"netns add h{node}",
+                f"link add p{node} type veth peer name eth0 netns h{node}",
+                f"address add 10.0.{node}.1/24 dev p{node}",
+                f"link set p{node} up",
+            ]
+            await _run(["ip", "-batch", "-"], commands)
+            await _configure_host(node, ["link set lo up", "link set eth0 up"])
+            await self._set_address(node, possible_addresses(node)[0])
+
+    def address(self, node: int) -> str:
+        return self._addresses[node]
+
+    async def change_address(self, node: int) -> None:
+        async with self._lock:
+            first, second = possible_addresses(node)
+            address = second if self.address(node) == first else first
+            await self._set_address(node, address)
+            self._recorder.add(AddressChanged(self._recorder.now(), node, address))
+
+    @asynccontextmanager
+    async def impaired(self, impairment: Impairment) -> AsyncIterator[None]:
+        self._impairments.append(impairment)
+        await self._apply_impairments()
+        yield
+        self._impairments.remove(impairment)
+        await self._apply_impairments()
+
+    async def _set_address(self, node: int, address: str) -> None:
+        commands = [
+            "address flush dev eth0",
+            f"address add {address}/24 dev eth0",
+            f"route add default via 10.0.{node}.1",
+        ]
+        await _configure_host(node, commands)
+        self._addresses[node] = address
+
+    async def _apply_impairments(self) -> None:
+        async with self._lock:
+            blocked = [link for impairment in self._impairments for link in impairment.blocked]
+            loss = max((impairment.loss_percent for impairment in self._impairments), default=0)
+            rules = [f'iifname "p{link.source}" oifname "p{link.target}" drop' for link in blocked]
+            if loss:
+                rules.append(f"numgen random mod 100 < {loss} drop")
+            script = [
+                "flush ruleset",
+                "add table ip chaos",
+                "add chain ip chaos faults { type filter hook forward priority 0; }",
+                *(f"add rule ip chaos faults {rule}" for rule in rules),
+            ]
+            self._recorder.add(LinksChanging(self._recorder.now()))
+            await _run(["nft", "-f", "-"], script)
+            self._recorder.add(LinksChanged(self._recorder.now(), blocked, loss))
+
+
+async def _configure_host(node: int, commands: list[str]) -> None:
+    await _run([*enter_host(node), "ip", "-batch", "-"], commands)
+
+
+async def _run(command: list[str], input_lines: list[str] | None = None) -> None:
+    text = "".join(f"{line}\n" for line in input_lines or [])
+    await asyncio.to_thread(subprocess.run, command, input=text, text=True, check=True)

@@ -1,0 +1,88 @@
+"""The course of a run: rounds of random faults, each followed by a checkpoint.
+
+The seed determines the faults of each round. It does not determine the timing of the processes.
+"""
+
+import asyncio
+import random
+from signal import SIGKILL
+
+from history.entries import Fault, RoundBegan, RunBegan
+from lab.checkpoint import checkpoint, repair, warm_up
+from lab.cluster import Cluster, fork
+from lab.faults import RECIPES, Context
+from lab.options import Options
+
+# Mean pauses between the messages of one sender, in seconds. Rare senders matter most, because
+# no later message reveals that one of theirs is missing.
+MESSAGE_PAUSES = [0.3, 2, 15, 15, 60]
+# Several times the longest round. Only a process that hangs makes a round take so long.
+ROUND_TIMEOUT = 600
+
+
+async def run_rounds(options: Options) -> None:
+    rng = random.Random(options.seed)
+    size = options.nodes or rng.choice([5, 7, 9])
+    cluster = Cluster(options, size, fork(rng))
+    cluster.recorder.add(RunBegan(cluster.recorder.now(), options.seed, size))
+
+    tasks = [asyncio.create_task(writer.run()) for writer in cluster.writers]
+    tasks += [asyncio.create_task(follower.run()) for follower in cluster.followers]
+    tasks.append(asyncio.create_task(_play(cluster, options, rng)))
+    # A client only ends with an exception, which must end the run.
+    done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+    for task in done:
+        task.result()
+
+
+async def _play(cluster: Cluster, options: Options, rng: random.Random) -> None:
+    await asyncio.wait_for(cluster.start(), ROUND_TIMEOUT)
+    await asyncio.wait_for(warm_up(cluster), ROUND_TIMEOUT)
+    while True:
+        await asyncio.wait_for(_play_round(cluster, options, fork(rng)), ROUND_TIMEOUT)
+        if cluster.recorder.now() >= options.seconds:
+            break
+    await asyncio.gather(*(host.stop(SIGKILL) for host in cluster.hosts))
+    cluster.record_logs()
+
+
+async def _play_round(cluster: Cluster, options: Options, rng: random.Random) -> None:
+    faults = _choose_faults(options, rng)
+    start = cluster.recorder.now()
+    cluster.recorder.add(RoundBegan(start, faults))
+    print(f"{start:6.0f} s  {', '.join(fault.value for fault in faults)}", flush=True)
+    for writer in cluster.writers:
+        writer.message_pause = rng.choice(MESSAGE_PAUSES)
+        writer.resume()
+
+    is_single = len(faults) == 1
+    available = cluster.hosts[:-1] if options.spare else list(cluster.hosts)
+    veterans = [host.process for host in cluster.hosts]
+    injections = []
+    for fault in faults:
+        delay = 1 + rng.uniform(0, 1 if is_single else options.spread)
+        context = Context(cluster, fork(rng), is_single, available, veterans)
+        injections.append(_inject_after(delay, fault, context))
+    await asyncio.gather(*injections)
+
+    reached = await checkpoint(cluster, start)
+    await repair(cluster, reached.state)
+
+
+def _choose_faults(options: Options, rng: random.Random) -> list[Fault]:
+    single_weights = [RECIPES[fault].single_weight for fault in options.faults]
+    if rng.random() < options.single_share and any(single_weights):
+        return rng.choices(options.faults, single_weights)
+
+    mixed_weights = [RECIPES[fault].mixed_weight for fault in options.faults]
+    faults: list[Fault] = []
+    for fault in rng.choices(options.faults, mixed_weights, k=rng.choice([2, 3, 3, 4])):
+        # The checkpoint can only tell the outcome of one key rotation.
+        if fault is not Fault.ROTATE or fault not in faults:
+            faults.append(fault)
+    return faults
+
+
+async def _inject_after(delay: float, fault: Fault, context: Context) -> None:
+    await asyncio.sleep(delay)
+    await RECIPES[fault].inject(context)

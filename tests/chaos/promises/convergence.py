@@ -1,0 +1,49 @@
+"""Promises about what all agents report within 60 s after the faults have ended."""
+
+from history.entries import Rotated
+from history.index import History, Round
+from promises.promise import Cases, Guide, Held, Kind, Quote, Violation, promise
+
+
+@promise(
+    Kind.TIMING,
+    Quote(Guide.LIBRARY, "Each node knows which others are up, where they are,"),
+    Quote(Guide.ARCHITECTURE, "After a partition every view is whole again"),
+)
+def views_converge(history: History) -> Cases:
+    """Every agent sees all members as alive, at their present addresses."""
+    for round_ in history.rounds:
+        state = round_.checkpoint.state
+        if state.is_split_by_keys() and history.during(round_, Rotated):
+            # `key_rotation` judges this round.
+            continue
+        yield check_agreement(round_, state.view_mismatch())
+
+
+@promise(
+    Kind.TIMING,
+    Quote(Guide.LIBRARY, "tags, and the services that it offers. All see it within a second"),
+)
+def records_converge(history: History) -> Cases:
+    """Every agent has the tags and services that each member's own agent has confirmed."""
+    for round_ in history.healed_rounds():
+        yield check_agreement(round_, round_.checkpoint.state.record_mismatch())
+
+
+@promise(
+    Kind.TIMING,
+    Quote(
+        Guide.AGENT,
+        "| `billing.service.chisme.internal` | the addresses of all running instances |",
+    ),
+)
+def dns_converges(history: History) -> Cases:
+    """Every agent answers with the addresses of exactly the running instances."""
+    for round_ in history.healed_rounds():
+        yield check_agreement(round_, round_.checkpoint.state.dns_mismatch())
+
+
+def check_agreement(round_: Round, mismatch: str | None) -> Held | Violation:
+    if mismatch is None:
+        return Held()
+    return Violation(round_.end, f"after {round_.describe()}", mismatch)

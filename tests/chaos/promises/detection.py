@@ -1,0 +1,83 @@
+"""Promises about the failure detector: who is reported down, and how soon."""
+
+from history.entries import Connection, Fault, Frozen, MemberEvent, Stopped
+from history.index import History, Round
+from promises.promise import Cases, Guide, Held, Kind, Quote, Violation, promise
+
+# Without lifelines, detection takes over 3 s. Benchmarks measure the exact time.
+CRASH_DETECTION_SECONDS = 1
+
+
+@promise(Kind.TIMING, Quote(Guide.ARCHITECTURE, "A member that leaves is never reported as down"))
+def leave_is_not_down(history: History) -> Cases:
+    yield from check_nobody_down(history, Fault.LEAVE)
+
+
+@promise(
+    Kind.TIMING,
+    Quote(Guide.README, "If the kernel of its host answers meanwhile, it has up to 10 s."),
+)
+def frozen_is_not_down(history: History) -> Cases:
+    yield from check_nobody_down(history, Fault.FREEZE)
+
+
+@promise(Kind.TIMING, Quote(Guide.README, "At 30 % packet loss, no running node is reported down."))
+def loss_is_not_down(history: History) -> Cases:
+    yield from check_nobody_down(history, Fault.LOSS)
+
+
+@promise(Kind.TIMING, Quote(Guide.LIBRARY, "A jump of the system time does not make a member down"))
+def clock_jump_is_not_down(history: History) -> Cases:
+    yield from check_nobody_down(history, Fault.CLOCK)
+
+
+@promise(Kind.TIMING, Quote(Guide.LIBRARY, "it crashed, was cut off, or was stopped for too long"))
+def bystander_is_not_down(history: History) -> Cases:
+    """While the network works, agents that run undisturbed do not lose each other."""
+    process_faults = {Fault.KILL, Fault.LEAVE, Fault.FREEZE, Fault.CLOCK}
+    for round_ in history.rounds:
+        bystanders = set(history.nodes)
+        bystanders -= {entry.process.node for entry in history.during(round_, Stopped)}
+        bystanders -= {entry.node for entry in history.during(round_, Frozen)}
+        if not process_faults.issuperset(round_.faults) or len(bystanders) < 2:
+            continue
+        lost = []
+        for event in _events(history, round_, "down", "left"):
+            if event.reader.node in bystanders and event.peer in bystanders:
+                lost.append(event)
+        yield _check_none(round_, lost)
+
+
+@promise(Kind.TIMING, Quote(Guide.AGENT, "They show at once that a process has ended"))
+def crash_is_detected(history: History) -> Cases:
+    """All other agents report a killed agent down within a second."""
+    for round_ in history.single_fault_rounds(Fault.KILL):
+        kill = history.during(round_, Stopped)[0]
+        victim = kill.process.node
+        unaware = set(history.nodes) - {victim}
+        for event in _events(history, round_, "down"):
+            if event.peer == victim and event.time < kill.time + CRASH_DETECTION_SECONDS:
+                unaware.discard(event.reader.node)
+        if unaware:
+            yield Violation(kill.time, "slow", f"n{min(unaware)} did not report n{victim} in time")
+        else:
+            yield Held()
+
+
+def check_nobody_down(history: History, fault: Fault) -> Cases:
+    """No agent reports a member down in a round that has only this fault."""
+    for round_ in history.single_fault_rounds(fault):
+        yield _check_none(round_, _events(history, round_, "down"))
+
+
+def _events(history: History, round_: Round, *kinds: str) -> list[MemberEvent]:
+    events = [event for event in history.during(round_, MemberEvent) if event.kind in kinds]
+    return [event for event in events if event.reader.connection is Connection.STEADY]
+
+
+def _check_none(round_: Round, events: list[MemberEvent]) -> Held | Violation:
+    if not events:
+        return Held()
+    first = events[0]
+    detail = f"n{first.reader.node} reports n{first.peer} {first.kind} ({len(events)} reports)"
+    return Violation(first.time, f"during {round_.describe()}", detail)

@@ -1,0 +1,140 @@
+"""Promises about the streams of server-sent events."""
+
+from collections import defaultdict
+from dataclasses import dataclass
+from itertools import pairwise
+
+from history.entries import (
+    CACHE,
+    EVENTS,
+    Connection,
+    MemberEvent,
+    Missed,
+    Reader,
+    Received,
+    Snapshot,
+)
+from history.index import History
+from promises.promise import Cases, Guide, Held, Kind, Quote, Violation, promise
+
+# The events that are only allowed for a member that is up.
+ABOUT_PRESENT_MEMBER = ("down", "left", "suspect", "busy", "recovered", "updated")
+
+
+@promise(
+    Kind.SAFETY,
+    Quote(
+        Guide.ARCHITECTURE,
+        "For each member, `Up` alternates with `Down` or `Left`. The events always add up to what"
+        " `members()` returns.",
+    ),
+)
+def events_add_up(history: History) -> Cases:
+    """Each event fits the view that the events before it describe, and so does the checkpoint."""
+    for reader in history.readers(EVENTS):
+        yield from _replay(history, reader)
+    for round_ in history.healed_rounds():
+        for node in history.nodes:
+            absent = set(history.nodes) - history.peers_at(node, round_.end) - {node}
+            if absent:
+                detail = f"n{node} lists n{min(absent)}, but its events do not"
+                yield Violation(round_.end, "events differ from the member list", detail)
+
+
+@promise(
+    Kind.SAFETY,
+    Quote(Guide.AGENT, "A client that connects again with `Last-Event-ID` misses nothing"),
+)
+def last_event_id(history: History) -> Cases:
+    """A flaky reader gets what the steady reader next to it gets.
+
+    A restarted agent cannot know which messages its readers have missed, so it must say `missed`.
+    """
+    for node in history.nodes:
+        for topic in (EVENTS, CACHE):
+            steady = _by_session(history, Reader(node, topic, Connection.STEADY))
+            flaky = _by_session(history, Reader(node, topic, Connection.FLAKY))
+            for session in sorted(steady.keys() & flaky.keys()):
+                yield _compare(node, topic, steady[session], flaky[session])
+
+    for reader in history.readers(CACHE):
+        for previous, entry in pairwise(history.seen_by(reader)):
+            if entry.run == previous.run:
+                continue
+            if isinstance(entry, Missed):
+                yield Held()
+            else:
+                detail = f"the {reader.connection.value} reader of n{reader.node} got no missed"
+                yield Violation(entry.time, "restart without missed", detail)
+
+
+def _replay(history: History, reader: Reader) -> Cases:
+    up: set[int | None] = set()
+    for entry in history.seen_by(reader):
+        if isinstance(entry, Snapshot):
+            up = set(entry.up)
+            if entry.members_up != len(up):
+                yield Violation(entry.time, "wrong count", f"a snapshot of n{reader.node}")
+        if not isinstance(entry, MemberEvent):
+            continue
+
+        was_up = entry.peer in up
+        if entry.kind == "up":
+            up.add(entry.peer)
+        elif entry.kind in ("down", "left"):
+            up.discard(entry.peer)
+
+        detail = f"n{reader.node} reports {entry.kind} for n{entry.peer}"
+        if entry.kind == "up" and was_up:
+            yield Violation(entry.time, "up twice", detail)
+        elif entry.kind in ABOUT_PRESENT_MEMBER and not was_up:
+            yield Violation(entry.time, "the member was not up", detail)
+        elif entry.members_up != len(up):
+            yield Violation(entry.time, "wrong count", f"{detail}, with n={entry.members_up}")
+        else:
+            yield Held()
+
+
+@dataclass(frozen=True)
+class Numbered:
+    """An event that all readers of an agent get, with the number from its id."""
+
+    number: int
+    content: str
+    time: float
+
+
+def _by_session(history: History, reader: Reader) -> dict[str, list[Numbered]]:
+    """Groups a reader's events by their ids, which have the form SESSION-NUMBER."""
+    sessions = defaultdict(list)
+    for entry in history.seen_by(reader):
+        match entry:
+            case Received():
+                content = entry.message
+            case MemberEvent():
+                content = f"{entry.kind} n{entry.peer}"
+            case Missed(sender=int(sender)):
+                content = f"missed n{sender}"
+            case _:
+                # The agent makes snapshots, and `missed` without a sender, for a single reader.
+                continue
+        session, _, number = entry.event_id.partition("-")
+        if number:
+            sessions[session].append(Numbered(int(number), content, entry.time))
+    return sessions
+
+
+def _compare(
+    node: int, topic: str, steady: list[Numbered], flaky: list[Numbered]
+) -> Held | Violation:
+    """Compares the part of a session during which both readers followed it."""
+    common = range(
+        max(steady[0].number, flaky[0].number), min(steady[-1].number, flaky[-1].number) + 1
+    )
+    expected = [f"{event.number}: {event.content}" for event in steady if event.number in common]
+    found = [f"{event.number}: {event.content}" for event in flaky if event.number in common]
+    if found == expected:
+        return Held()
+    differences = sorted(set(found) ^ set(expected))[:3] or "order or repetition"
+    detail = f"the readers of {topic} on n{node} differ in {differences}"
+    return Violation(flaky[0].time, "a flaky reader got other events", detail)

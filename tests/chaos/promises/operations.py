@@ -1,0 +1,140 @@
+"""Promises about restarts, key rotation, leader election and resources."""
+
+import re
+from signal import SIGKILL
+
+from history.entries import Exited, Fault, Led, Panicked, RecordRead, Rotated, Usage
+from history.index import History, Round
+from promises.detection import check_nobody_down
+from promises.promise import Cases, Guide, Held, Kind, Quote, Violation, promise
+
+MAX_DESCRIPTORS = 250
+# The guides give no figures for these two. They are several times what a debug build needs.
+MAX_RESIDENT_KIB = 40 * 1024
+MAX_LOG_BYTES_PER_MINUTE = 100_000
+
+
+@promise(
+    Kind.SAFETY,
+    Quote(
+        Guide.AGENT,
+        "tags and services that were set at run time are there again when an agent with the same"
+        " name starts in the same runtime directory",
+    ),
+)
+def record_survives_restart(history: History) -> Cases:
+    """An agent has its last confirmed record, or the result of a change that got no answer."""
+    for read in history.all(RecordRead):
+        if read.found not in read.allowed:
+            detail = f"n{read.process.node} has {read.found} instead of {read.allowed[0]}"
+            yield Violation(read.time, "lost", detail)
+        elif read.process.run > 1:
+            yield Held()
+
+
+@promise(
+    Kind.SAFETY,
+    Quote(Guide.AGENT, "Another cookie, without a break"),
+    Quote(
+        Guide.AGENT,
+        "If a member does not accept the new key within `--timeout`, the command names it and"
+        " fails",
+    ),
+)
+def key_rotation(history: History) -> Cases:
+    """After status 0, all members have the new key only. Otherwise the command names the culprits.
+
+    Without other faults, the command succeeds and no member is reported down.
+    """
+    yield from check_nobody_down(history, Fault.ROTATE)
+    for round_ in history.rounds:
+        for rotation in history.during(round_, Rotated):
+            if rotation.status == 0:
+                yield _check_success(round_, rotation)
+            else:
+                yield _check_failure(history, round_, rotation)
+
+
+@promise(
+    Kind.SAFETY,
+    Quote(Guide.LIBRARY, "If a leader is cut off, it stops before its successor begins"),
+)
+def single_leader(history: History) -> Cases:
+    """When a node begins to lead, the terms of all other nodes are over."""
+    last_terms: dict[int, Led] = {}
+    previous = None
+    for term in history.all(Led):
+        rivals = [other for other in last_terms.values() if other.node != term.node]
+        rival = max(rivals, key=lambda other: other.until, default=None)
+        if rival is not None and rival.until > term.time:
+            overlap = min(rival.until, term.until) - term.time
+            detail = f"n{rival.node} and n{term.node} both led for {overlap:.3f} s"
+            yield Violation(term.time, "two leaders", detail)
+        elif previous is not None and previous.node != term.node:
+            yield Held()
+        last_terms[term.node] = term
+        previous = term
+
+
+@promise(
+    Kind.SAFETY,
+    Quote(Guide.CAPACITY, "the agent alone, which keeps fewer than 250 descriptors"),
+    Quote(Guide.ARCHITECTURE, "a faulty member or a flood cannot exhaust memory"),
+    Quote(Guide.AGENT, "SIGTERM and Ctrl-C leave gracefully"),
+)
+def agent_stays_healthy(history: History) -> Cases:
+    """No agent exits by itself, panics, or leaks memory, descriptors or log lines."""
+    for exited in history.all(Exited):
+        if not exited.was_stopped or exited.status not in (0, -SIGKILL):
+            detail = f"n{exited.process.node} exited with status {exited.status}"
+            yield Violation(exited.time, "exit", detail)
+    for panic in history.all(Panicked):
+        yield Violation(panic.time, "panic", f"n{panic.node}: {panic.log_line}")
+    for usage in history.all(Usage):
+        if usage.resident_kib >= MAX_RESIDENT_KIB:
+            yield Violation(usage.time, "memory", f"n{usage.node} has {usage.resident_kib} KiB")
+        elif usage.descriptors >= MAX_DESCRIPTORS:
+            yield Violation(usage.time, "descriptors", f"n{usage.node} has {usage.descriptors}")
+        elif usage.log_bytes >= MAX_LOG_BYTES_PER_MINUTE * (1 + usage.time / 60):
+            yield Violation(usage.time, "log", f"n{usage.node} has logged {usage.log_bytes} bytes")
+        else:
+            yield Held()
+
+
+def _check_success(round_: Round, rotation: Rotated) -> Held | Violation:
+    all_keys = round_.checkpoint.state.keys()
+    new = all_keys.get(rotation.process.node)
+    if new is None:
+        return Violation(rotation.time, "no keys", f"n{rotation.process.node} does not answer")
+    for node, keys in all_keys.items():
+        detail = f"n{node}, after: {_last_line(rotation)}"
+        if keys.sealing != new.sealing:
+            return Violation(rotation.time, "status 0, but a member is locked out", detail)
+        if keys.cookie_file != new.cookie_file:
+            return Violation(rotation.time, "status 0, but a member has not saved it", detail)
+        if keys.accepted != [new.sealing]:
+            return Violation(rotation.time, "status 0, but a member accepts other keys", detail)
+    return Held()
+
+
+def _check_failure(history: History, round_: Round, rotation: Rotated) -> Held | Violation:
+    if round_.faults == [Fault.ROTATE]:
+        return Violation(rotation.time, "failed without a fault", _last_line(rotation))
+    if history.stopped(rotation.process) <= rotation.time:
+        # The command has lost its agent, so it cannot know the state of the members.
+        return Held()
+    named = {int(number) for number in re.findall(r"\bn(\d+)@", rotation.output)}
+    if not named:
+        return Violation(rotation.time, "failed, and named no member", _last_line(rotation))
+
+    all_keys = round_.checkpoint.state.keys()
+    own = all_keys.get(rotation.process.node)
+    for node, keys in all_keys.items():
+        if own is not None and keys.sealing not in own.accepted and node not in named:
+            detail = f"n{node}, after: {_last_line(rotation)}"
+            return Violation(rotation.time, "failed, and did not name a locked-out member", detail)
+    return Held()
+
+
+def _last_line(rotation: Rotated) -> str:
+    return rotation.output.strip().rpartition("\n")[2]

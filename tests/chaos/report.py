@@ -1,0 +1,90 @@
+"""Presents verdicts: as text for people, and as figures for programs."""
+
+import statistics
+import textwrap
+from collections import Counter
+
+from history.entries import Rotated, Usage
+from history.index import History
+from verdict import Finding, Status, Verdict
+
+MAX_EXAMPLES = 3
+
+
+def as_text(verdicts: list[Verdict], histories: list[History]) -> str:
+    lines = []
+    for verdict in verdicts:
+        promise = verdict.promise
+        row = f"{verdict.status.value:15}{promise.name:25}{promise.kind.value:8}"
+        lines.append(f"{row}{verdict.cases:7} cases")
+    for status in (Status.KNOWN_MISS, Status.BROKEN):
+        for verdict in verdicts:
+            if verdict.status is status:
+                lines += ["", *_explain(verdict)]
+    return "\n".join([*lines, "", *_summarize(verdicts, histories)])
+
+
+def as_figures(verdicts: list[Verdict], histories: list[History]) -> dict[str, float]:
+    """A figure is absent if the run has no sample for it."""
+    statuses = Counter(verdict.status for verdict in verdicts)
+    findings = [finding for verdict in verdicts for finding in verdict.findings]
+    rounds = [round_ for history in histories for round_ in history.rounds]
+    figures: dict[str, float] = {
+        "promises": len(verdicts),
+        "promises_held": statuses[Status.HELD],
+        "promises_not_exercised": statuses[Status.NOT_EXERCISED],
+        "promises_with_known_miss": statuses[Status.KNOWN_MISS],
+        "promises_broken": statuses[Status.BROKEN],
+        "known_misses_seen": sum(finding.known_miss is not None for finding in findings),
+        "rounds": len(rounds),
+        "faults": sum(len(round_.faults) for round_ in rounds),
+        "messages": sum(len(history.messages) for history in histories),
+        "key_rotations": sum(len(history.all(Rotated)) for history in histories),
+    }
+    samples = [round_.checkpoint.seconds_to_agree for round_ in rounds]
+    times = [seconds for seconds in samples if seconds is not None]
+    if times:
+        figures["median_seconds_to_agree"] = round(statistics.median(times), 2)
+        figures["max_seconds_to_agree"] = round(max(times), 2)
+    usages = [usage for history in histories for usage in history.all(Usage)]
+    if usages:
+        figures["max_resident_kib"] = max(usage.resident_kib for usage in usages)
+        figures["max_descriptors"] = max(usage.descriptors for usage in usages)
+    return figures
+
+
+def _explain(verdict: Verdict) -> list[str]:
+    lines = [f"{verdict.status.value}: {verdict.promise.name} ({verdict.promise.kind.value})"]
+    for quote in verdict.promise.quotes:
+        lines.append(f'  {quote.guide.value}: "{quote.text}"')
+    for finding in verdict.findings:
+        lines += _explain_finding(finding)
+    return lines
+
+
+def _explain_finding(finding: Finding) -> list[str]:
+    count = len(finding.examples)
+    if finding.known_miss is None:
+        lines = [f"  {count} x NEW: {finding.cause}"]
+        examples = finding.examples[:MAX_EXAMPLES]
+    else:
+        lines = [f"  {count} x known: {finding.cause}"]
+        text = textwrap.fill(finding.known_miss.what_goes_wrong, width=94)
+        lines.append(textwrap.indent(text, " " * 6))
+        examples = finding.examples[:1]
+    for example in examples:
+        violation = example.violation
+        lines.append(f"      seed {example.seed} at {violation.time:.1f} s: {violation.detail}")
+    return lines
+
+
+def _summarize(verdicts: list[Verdict], histories: list[History]) -> list[str]:
+    rounds = [round_ for history in histories for round_ in history.rounds]
+    faults = Counter(fault.value for round_ in rounds for fault in round_.faults)
+    load = max((round_.checkpoint.load_average for round_ in rounds), default=0)
+    statuses = Counter(verdict.status for verdict in verdicts)
+    return [
+        "faults: " + ", ".join(f"{count} {name}" for name, count in sorted(faults.items())),
+        f"{len(rounds)} rounds, load average up to {load:.1f}",
+        "promises: " + ", ".join(f"{statuses[status]} {status.value.lower()}" for status in Status),
+    ]

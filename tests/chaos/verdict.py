@@ -1,0 +1,68 @@
+"""Judges histories: applies each promise's checker, and separates out the known misses."""
+
+from collections import defaultdict
+from dataclasses import dataclass
+from enum import Enum
+
+from history.index import History
+from promises import all_promises
+from promises.known_misses import KNOWN_MISSES, KnownMiss
+from promises.promise import Promise, Violation
+
+
+class Status(Enum):
+    HELD = "held"
+    NOT_EXERCISED = "not exercised"
+    KNOWN_MISS = "known miss"
+    BROKEN = "BROKEN"
+
+
+@dataclass(frozen=True)
+class Example:
+    seed: int
+    violation: Violation
+
+
+@dataclass(frozen=True)
+class Finding:
+    """All violations of one promise that have the same cause."""
+
+    cause: str
+    examples: list[Example]
+    known_miss: KnownMiss | None
+
+
+@dataclass(frozen=True)
+class Verdict:
+    promise: Promise
+    cases: int
+    findings: list[Finding]
+
+    @property
+    def status(self) -> Status:
+        if any(finding.known_miss is None for finding in self.findings):
+            return Status.BROKEN
+        if self.findings:
+            return Status.KNOWN_MISS
+        return Status.HELD if self.cases else Status.NOT_EXERCISED
+
+
+def judge(histories: list[History]) -> list[Verdict]:
+    return [judge_promise(promise, histories) for promise in all_promises()]
+
+
+def judge_promise(promise: Promise, histories: list[History]) -> Verdict:
+    cases = 0
+    by_cause = defaultdict(list)
+    for history in histories:
+        for case in promise.check(history):
+            cases += 1
+            if isinstance(case, Violation):
+                by_cause[case.cause].append(Example(history.seed, case))
+    known = {miss.cause: miss for miss in KNOWN_MISSES if miss.promise is promise}
+    findings = [Finding(cause, examples, known.get(cause)) for cause, examples in by_cause.items()]
+    return Verdict(promise, cases, findings)
+
+
+def has_passed(verdicts: list[Verdict]) -> bool:
+    return all(verdict.status is not Status.BROKEN for verdict in verdicts)
