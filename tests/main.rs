@@ -9,6 +9,7 @@ mod harness;
 mod addresses;
 mod api;
 mod bad_input;
+mod chaos_checkers;
 mod clocks;
 mod containers;
 mod control_socket;

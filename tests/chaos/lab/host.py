@@ -98,10 +98,11 @@ class Host:
 
     async def run_command(self, *arguments: str) -> subprocess.CompletedProcess[str]:
         """Runs `chisme` against this agent. `stdout` of the result includes stderr."""
+        variables = {"CHISME_RUNTIME_DIR": str(self._runtime_dir), "HOME": str(self._folder)}
         return await asyncio.to_thread(
             subprocess.run,
             [self._programs.chisme, *arguments],
-            env={"CHISME_RUNTIME_DIR": str(self._runtime_dir), "HOME": str(self._folder)},
+            env=variables | self.clock.environment,
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,

@@ -19,7 +19,7 @@ UNSHARE = ["unshare", "--net", "--mount", "--pid", "--fork", "--mount-proc", "--
 
 
 def run_in_sandbox(options: Options) -> bool:
-    """Returns whether the lab ran to its end. Even after an exception, all its processes are gone."""
+    """Returns whether the lab ran to its end. Its processes are gone, even after an exception."""
     command = [*UNSHARE, sys.executable, "-B", "-m", "lab.sandbox"]
     # In a session of its own, the lab and its agents do not get the terminal's Ctrl-C.
     with subprocess.Popen(

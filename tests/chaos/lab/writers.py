@@ -69,7 +69,7 @@ class Writer:
 
     @asynccontextmanager
     async def _turn(self, mean_pause: Callable[[], float]) -> AsyncIterator[None]:
-        """Waits for a random time, and until requests are allowed. The mean may change meanwhile."""
+        """Waits a random time, and until requests are allowed. The mean may change meanwhile."""
         remaining_share = self._rng.expovariate(1)
         while remaining_share * mean_pause() > 0.5:
             remaining_share -= 0.5 / mean_pause()

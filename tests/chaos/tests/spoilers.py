@@ -1,0 +1,337 @@
+"""Edits of the good story, each of which must break one promise with one cause."""
+
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+
+from history.entries import (
+    CACHE,
+    ClockSet,
+    Connection,
+    Exited,
+    Fault,
+    Led,
+    MemberEvent,
+    Missed,
+    Panicked,
+    Process,
+    Published,
+    Publishing,
+    Reader,
+    Received,
+    RecordRead,
+    Rotated,
+    Snapshot,
+    Started,
+    Stopped,
+    Usage,
+)
+from history.state import Record
+from promises import convergence, detection, events, latest, messages, operations
+from promises.promise import Promise
+from tests.story import MEMBERS, NEW_KEYS, NODES, OLD_KEYS, Story
+
+Edit = Callable[[Story], None]
+
+
+@dataclass(frozen=True)
+class Spoiler:
+    promise: Promise
+    cause: str
+    # The only fault of the story's round.
+    fault: Fault
+    edit: Edit
+
+
+SPOILERS: list[Spoiler] = []
+
+
+def breaks(promise: Promise, cause: str, fault: Fault = Fault.LEAVE) -> Callable[[Edit], Edit]:
+    def register(edit: Edit) -> Edit:
+        SPOILERS.append(Spoiler(promise, cause, fault, edit))
+        return edit
+
+    return register
+
+
+# Ordinary messages
+
+
+@breaks(messages.no_silent_loss, "running members have the message")
+@breaks(messages.missed_before_gap, "gap")
+@breaks(messages.catch_up, "partition", Fault.PARTITION)
+def message_is_lost(story: Story) -> None:
+    story.remove(story.find(Received, node=2, message="m2"))
+
+
+@breaks(messages.no_silent_loss, messages.HOLDERS_ENDED)
+def message_is_lost_with_its_holders(story: Story) -> None:
+    message_is_lost(story)
+    story.add(Stopped(7, Process(1, 1), "SIGKILL"))
+
+
+@breaks(messages.no_silent_loss, messages.SENDER_ENDED)
+def message_is_lost_with_its_sender(story: Story) -> None:
+    story.remove(story.find(Received, message="m2"))
+    story.add(Stopped(7, Process(1, 1), "SIGKILL"))
+
+
+@breaks(messages.no_silent_loss, messages.JOINED_LATER)
+def message_is_lost_before_joining(story: Story) -> None:
+    message_is_lost(story)
+    story.change(story.find(Snapshot, node=2), time=5)
+
+
+@breaks(messages.missed_before_gap, "gap")
+def missed_names_another_sender(story: Story) -> None:
+    message_is_lost(story)
+    story.add(Missed(5, Reader(2, CACHE), 1, "s1-2", sender=3))
+
+
+@breaks(messages.timely_delivery, "late")
+def message_arrives_after_checkpoint(story: Story) -> None:
+    story.change(story.find(Received, node=2, message="m3"), time=35)
+
+
+@breaks(messages.sender_order, "out of order")
+def message_is_overtaken(story: Story) -> None:
+    story.change(story.find(Received, node=2, message="m2"), time=7)
+
+
+@breaks(messages.sender_order, messages.CLOCK_SET_BACK)
+@breaks(messages.missed_before_gap, messages.CLOCK_SET_BACK)
+def message_is_overtaken_after_clock_was_set_back(story: Story) -> None:
+    message_is_overtaken(story)
+    story.add(ClockSet(1.1, node=1, offset_seconds=-3600), Started(1.2, Process(1, 2)))
+    story.change(story.find(Publishing, process=Process(1, 1)), process=Process(1, 2))
+
+
+@breaks(messages.sender_order, "delivered twice")
+def message_is_repeated(story: Story) -> None:
+    story.add(*story.find(Received, node=2, message="m2"))
+
+
+@breaks(messages.message_content, "wrong content")
+def message_is_altered(story: Story) -> None:
+    story.change(story.find(Received, node=2, message="m2"), checksum=99)
+
+
+@breaks(messages.message_content, "wrong sender")
+def message_has_wrong_sender(story: Story) -> None:
+    story.change(story.find(Received, node=2, message="m2"), sender=3)
+
+
+@breaks(messages.message_content, "wrong topic")
+def message_has_wrong_topic(story: Story) -> None:
+    story.change(story.find(Received, node=2, message="m2"), reader=Reader(2, "set-b"))
+
+
+@breaks(messages.message_content, "never published")
+def message_is_invented(story: Story) -> None:
+    story.change(story.find(Received, node=2, message="m2"), message="m99")
+
+
+@breaks(messages.publish_confirmation, "the sender saw other members")
+def isolated_sender_confirms(story: Story) -> None:
+    story.change(story.find(Published, message="m6"), confirmed=True)
+
+
+@breaks(messages.publish_confirmation, messages.SENDER_ALONE)
+def lone_sender_confirms(story: Story) -> None:
+    isolated_sender_confirms(story)
+    (snapshot, _) = story.find(Snapshot, node=2)
+    story.add(replace(snapshot, time=15.5, up=[2], members_up=1))
+
+
+# Latest messages
+
+
+@breaks(latest.latest_replaces, "the writer saw all members")
+def older_message_wins(story: Story) -> None:
+    story.change_agents(NODES, latest={"set-a": "m4"})
+
+
+@breaks(latest.latest_replaces, "the writer saw all members")
+def latest_message_disappears(story: Story) -> None:
+    story.change_agents(NODES, latest={})
+
+
+@breaks(latest.latest_replaces, latest.WRITER_SAW_SOME)
+def older_message_wins_over_minority(story: Story) -> None:
+    older_message_wins(story)
+    story.change(story.find(Snapshot, node=1), up=[1, 3], members_up=2)
+
+
+@breaks(latest.latest_replaces, latest.WRITER_SAW_NOBODY)
+def older_message_wins_over_lone_writer(story: Story) -> None:
+    older_message_wins(story)
+    story.change(story.find(Snapshot, node=1), up=[1], members_up=1)
+
+
+@breaks(latest.latest_converges, "after leave")
+def agent_has_older_message(story: Story) -> None:
+    story.change_agents([2], latest={"set-a": "m4"})
+
+
+@breaks(latest.latest_converges, "a reader is behind its agent")
+def reader_has_older_message(story: Story) -> None:
+    story.remove(story.find(Received, node=2, message="m5"))
+
+
+# Convergence
+
+
+@breaks(convergence.views_converge, "after leave")
+def member_is_missing(story: Story) -> None:
+    story.change_agents([2], members=MEMBERS[:2])
+
+
+@breaks(convergence.views_converge, "after leave")
+def member_stays_suspect(story: Story) -> None:
+    story.change_agents([2], members=[*MEMBERS[:2], replace(MEMBERS[2], state="suspect")])
+
+
+@breaks(convergence.views_converge, "after leave")
+def member_has_old_address(story: Story) -> None:
+    story.change_agents([2], members=[*MEMBERS[:2], replace(MEMBERS[2], address="10.0.3.3:4747")])
+
+
+@breaks(convergence.records_converge, "after leave")
+def record_is_outdated(story: Story) -> None:
+    story.change_agents([2], members=[*MEMBERS[:2], replace(MEMBERS[2], record=Record({}, None))])
+
+
+@breaks(convergence.dns_converges, "after leave")
+def dns_answer_is_outdated(story: Story) -> None:
+    story.change_agents([2], dns=["10.0.9.2"])
+
+
+# Events
+
+
+@breaks(events.events_add_up, "up twice")
+def member_comes_up_twice(story: Story) -> None:
+    story.remove(story.find(MemberEvent, node=1, kind="left"))
+
+
+@breaks(events.events_add_up, "the member was not up")
+def absent_member_is_updated(story: Story) -> None:
+    story.change(story.find(MemberEvent, node=1, kind="updated"), peer=3)
+
+
+@breaks(events.events_add_up, "wrong count")
+def event_has_wrong_count(story: Story) -> None:
+    story.change(story.find(MemberEvent, node=1, kind="up"), members_up=2)
+
+
+@breaks(events.events_add_up, "events differ from the member list")
+def up_event_is_lost(story: Story) -> None:
+    story.remove(story.find(MemberEvent, node=1, kind="up"))
+
+
+@breaks(events.last_event_id, "a flaky reader got other events")
+def flaky_reader_loses_message(story: Story) -> None:
+    story.remove(story.find(Received, node=2, connection=Connection.FLAKY, message="m2"))
+
+
+@breaks(events.last_event_id, "a flaky reader got other events")
+def flaky_reader_loses_event(story: Story) -> None:
+    story.remove(story.find(MemberEvent, node=2, connection=Connection.FLAKY, kind="updated"))
+
+
+@breaks(events.last_event_id, "restart without missed")
+def restart_is_concealed(story: Story) -> None:
+    story.remove(story.find(Missed, node=3))
+    story.add(Received(14, Reader(3, CACHE), 2, "s2-1", sender=1, message="m3", checksum=3))
+
+
+# Failure detection
+
+
+@breaks(detection.leave_is_not_down, "during leave", Fault.LEAVE)
+@breaks(detection.frozen_is_not_down, "during freeze", Fault.FREEZE)
+@breaks(detection.loss_is_not_down, "during loss", Fault.LOSS)
+@breaks(detection.clock_jump_is_not_down, "during clock", Fault.CLOCK)
+@breaks(operations.key_rotation, "during rotate", Fault.ROTATE)
+def member_is_reported_down(story: Story) -> None:
+    story.change(story.find(MemberEvent, node=1, kind="left"), kind="down")
+
+
+@breaks(detection.bystander_is_not_down, "during kill", Fault.KILL)
+def bystander_is_reported_down(story: Story) -> None:
+    story.change(story.find(MemberEvent, node=1, kind="down"), peer=2)
+
+
+@breaks(detection.crash_is_detected, "slow", Fault.KILL)
+def crash_is_detected_late(story: Story) -> None:
+    story.change(story.find(MemberEvent, node=1, kind="down"), time=12.5)
+
+
+# Operations
+
+
+@breaks(operations.record_survives_restart, "lost")
+def tag_is_lost(story: Story) -> None:
+    story.change(story.find(RecordRead), found=Record({}, None))
+
+
+@breaks(operations.key_rotation, "status 0, but a member is locked out")
+def rotation_only_warns_of_lockout(story: Story) -> None:
+    story.change_agents([3], keys=OLD_KEYS, members=MEMBERS[2:])
+    story.change(story.find(Rotated), output="need the new cookie to come back: n3@lab.test")
+
+
+@breaks(operations.key_rotation, "status 0, but a member has not saved it")
+def cookie_is_not_saved(story: Story) -> None:
+    story.change_agents([3], keys=replace(NEW_KEYS, cookie_file=OLD_KEYS.cookie_file))
+
+
+@breaks(operations.key_rotation, "status 0, but a member accepts other keys")
+def old_key_is_still_accepted(story: Story) -> None:
+    story.change_agents([3], keys=replace(NEW_KEYS, accepted=["new", "old"]))
+
+
+@breaks(operations.key_rotation, "failed, and named no member")
+@breaks(operations.key_rotation, "failed without a fault", Fault.ROTATE)
+def rotation_fails_without_reason(story: Story) -> None:
+    story.change(story.find(Rotated), status=1, output="error")
+
+
+@breaks(operations.key_rotation, "failed, and did not name a locked-out member")
+def rotation_names_wrong_member(story: Story) -> None:
+    story.change_agents([3], keys=OLD_KEYS, members=MEMBERS[2:])
+    story.change(story.find(Rotated), status=1, output="missing: n2@lab.test")
+
+
+@breaks(operations.single_leader, "two leaders")
+def terms_overlap(story: Story) -> None:
+    story.change(story.find(Led, node=2), time=4.9)
+
+
+@breaks(operations.agent_stays_healthy, "exit")
+def agent_exits_by_itself(story: Story) -> None:
+    story.change(story.find(Exited), was_stopped=False)
+
+
+@breaks(operations.agent_stays_healthy, "exit")
+def agent_fails_while_leaving(story: Story) -> None:
+    story.change(story.find(Exited), status=1)
+
+
+@breaks(operations.agent_stays_healthy, "panic")
+def agent_panics(story: Story) -> None:
+    story.add(Panicked(31, node=1, log_line="thread 'main' panicked"))
+
+
+@breaks(operations.agent_stays_healthy, "memory")
+def memory_leaks(story: Story) -> None:
+    story.change(story.find(Usage), resident_kib=50_000)
+
+
+@breaks(operations.agent_stays_healthy, "descriptors")
+def descriptors_leak(story: Story) -> None:
+    story.change(story.find(Usage), descriptors=250)
+
+
+@breaks(operations.agent_stays_healthy, "log")
+def log_floods(story: Story) -> None:
+    story.change(story.find(Usage), log_bytes=1_000_000)

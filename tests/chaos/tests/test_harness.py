@@ -1,0 +1,40 @@
+"""The parts around the checkers that work without agents."""
+
+import unittest
+
+import report
+from history import file
+from history.entries import Fault
+from lab.faults import RECIPES
+from lab.leaders import Term, find_terms
+from tests import spoilers
+from tests.story import Story
+from verdict import judge
+
+
+class Harness(unittest.TestCase):
+    def test_history_survives_its_file_format(self) -> None:
+        for entry in Story(Fault.KILL).entries:
+            self.assertEqual(file.decode(file.encode(entry)), entry)
+
+    def test_each_fault_can_be_chosen(self) -> None:
+        for fault in Fault:
+            self.assertGreater(RECIPES[fault].mixed_weight, 0)
+
+    def test_term_ends_with_no_or_a_pause(self) -> None:
+        log = ["yes 1.0 1.01", "yes 1.1 1.11", "no", "yes 1.2 1.21", "yes 1.3 1.31"]
+        log += ["yes 5.0 5.01", "yes 5.1 5.11"]
+        self.assertEqual(find_terms(log), [Term(1.01, 1.1), Term(1.21, 1.3), Term(5.01, 5.1)])
+
+    def test_report_explains_a_broken_promise(self) -> None:
+        story = Story(Fault.LEAVE)
+        spoilers.terms_overlap(story)
+        histories = [story.history()]
+        verdicts = judge(histories)
+
+        text = report.as_text(verdicts, histories)
+        self.assertIn("BROKEN: single_leader (safety)", text)
+        self.assertIn("seed 0 at 4.9 s: n1 and n2 both led for 0.100 s", text)
+        figures = report.as_figures(verdicts, histories)
+        self.assertEqual(figures["promises_broken"], 1)
+        self.assertEqual(figures["median_seconds_to_agree"], 0.5)

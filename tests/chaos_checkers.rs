@@ -1,0 +1,20 @@
+//! Runs the unit tests of the chaos test: each checker can fail, and each promise is still in its
+//! guide. The chaos test itself takes minutes and needs root: see `chaos/README.md`.
+
+use std::process::Command;
+
+use crate::harness::needs;
+
+#[test]
+fn checkers_detect_broken_promises_and_quote_the_guides() {
+    let Some(python) = needs::tool("python3") else { return };
+    let output = Command::new(python)
+        .args(["-B", "-m", "unittest"])
+        .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/chaos"))
+        .output()
+        .expect("Python starts");
+    let report = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{report}");
+    // Before Python 3.12, finding no tests counts as success.
+    assert!(!report.contains("Ran 0 tests"), "{report}");
+}
