@@ -6,7 +6,7 @@ still fails the run if it breaks in another way. Delete an entry when its bug is
 
 from dataclasses import dataclass
 
-from promises import latest, messages
+from promises import latest, messages, operations
 from promises.promise import Promise
 
 
@@ -44,6 +44,12 @@ KNOWN_MISSES = [
         " wrong.",
     ),
     KnownMiss(
+        messages.no_silent_loss,
+        messages.JUST_JOINED,
+        "Agents restart together and first form separate groups. When the groups meet, an agent"
+        " skips earlier messages of the other group without a `missed`.",
+    ),
+    KnownMiss(
         messages.sender_order,
         messages.CLOCK_SET_BACK,
         "The agent starts with an older session than its predecessor, and takes a new session when"
@@ -51,13 +57,15 @@ KNOWN_MISSES = [
     ),
     KnownMiss(
         latest.latest_replaces,
-        latest.WRITER_SAW_NOBODY,
-        "The version of a latest message is one above the highest that its writer knows. After a"
-        " partition the side with more writes wins, even if the other side wrote last.",
+        latest.WRITER_LACKED_WINNER,
+        "The version of a latest message is one above the highest that its writer knows. A writer"
+        " that was cut off, frozen or restarted knows too low a version, so an older message wins.",
     ),
     KnownMiss(
-        latest.latest_replaces,
-        latest.WRITER_SAW_SOME,
-        "The same, for a writer that is cut off together with other members.",
+        operations.single_leader,
+        operations.LEADER_RESTARTED,
+        "A node counts a majority before it has learned of an older instance that has just started,"
+        " so both lead until its record arrives. The guide calls the rule a hint, but does not"
+        " mention this case.",
     ),
 ]

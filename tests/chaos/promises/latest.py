@@ -5,8 +5,7 @@ from history.index import History, Message, Round
 from promises.convergence import check_agreement
 from promises.promise import Cases, Guide, Held, Kind, Quote, Violation, promise
 
-WRITER_SAW_NOBODY = "the writer saw no other member"
-WRITER_SAW_SOME = "the writer saw only some members"
+WRITER_LACKED_WINNER = "the writer had not received the older message"
 
 # Messages that are published within so many seconds count as "at the same time".
 CONCURRENT_SECONDS = 1
@@ -27,7 +26,7 @@ def latest_replaces(history: History) -> Cases:
                 yield Held()
             else:
                 detail = f"{topic} has {name}, although {newest.name} was published later"
-                yield Violation(newest.sent, _what_writer_saw(history, newest), detail)
+                yield Violation(newest.sent, _cause_of_defeat(history, newest, winner), detail)
 
 
 @promise(
@@ -65,13 +64,14 @@ def _surviving_writes(history: History, round_: Round, topic: str) -> list[Messa
     return writes
 
 
-def _what_writer_saw(history: History, message: Message) -> str:
-    peers = history.peers_at(message.sender.node, message.sent)
-    if not peers:
-        return WRITER_SAW_NOBODY
-    if len(peers) < len(history.nodes) - 1:
-        return WRITER_SAW_SOME
-    return "the writer saw all members"
+def _cause_of_defeat(history: History, message: Message, winner: Message | None) -> str:
+    if winner is None:
+        return "the topic has no latest message"
+    for entry in history.seen_by(Reader(message.sender.node, message.topic)):
+        if isinstance(entry, Received) and entry.message == winner.name:
+            if entry.run == message.sender.run and entry.time < message.sent:
+                return "the writer had received the older message"
+    return WRITER_LACKED_WINNER
 
 
 def _last_received(history: History, reader: Reader, until: float) -> str | None:

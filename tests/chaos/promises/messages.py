@@ -22,11 +22,14 @@ from promises.promise import Cases, Guide, Held, Kind, Quote, Violation, promise
 SENDER_ENDED = "only the sender had the message, and it ended"
 HOLDERS_ENDED = "all processes that had the message ended"
 JOINED_LATER = "the reader's agent was running, but joined later"
+JUST_JOINED = "the reader's agent had just joined, and had not met the sender"
 CLOCK_SET_BACK = "the sender restarted after its clock was set back"
 SENDER_ALONE = "the sender saw no other member"
 
 # How long an event may take to reach its reader, in seconds.
 EVENT_DELAY = 1
+# How long a member is a newcomer at most (PROTOCOL.md, Messages, rule 4).
+NEWCOMER_SECONDS = 10
 
 
 @promise(
@@ -176,8 +179,12 @@ def _cause_of_loss(history: History, round_: Round, delivery: Delivery) -> str:
     message = delivery.message
     if all(history.stopped(holder) < round_.end for holder in message.holders):
         return SENDER_ENDED if len(message.holders) == 1 else HOLDERS_ENDED
-    if history.joined(history.process_at(delivery.node, message.sent)) > message.sent:
+    joined = history.joined(history.process_at(delivery.node, message.sent))
+    if message.sent < joined:
         return JOINED_LATER
+    if message.sent < joined + NEWCOMER_SECONDS:
+        if message.sender.node not in history.peers_at(delivery.node, message.sent):
+            return JUST_JOINED
     return "running members have the message"
 
 

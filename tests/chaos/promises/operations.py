@@ -1,5 +1,6 @@
 """Promises about restarts, key rotation, leader election and resources."""
 
+import math
 import re
 from signal import SIGKILL
 
@@ -7,6 +8,8 @@ from history.entries import Exited, Fault, Led, Panicked, RecordRead, Rotated, U
 from history.index import History, Round
 from promises.detection import check_nobody_down
 from promises.promise import Cases, Guide, Held, Kind, Quote, Violation, promise
+
+LEADER_RESTARTED = "one of the two leaders had started in the same round"
 
 MAX_DESCRIPTORS = 250
 # The guides give no figures for these two. They are several times what a debug build needs.
@@ -69,7 +72,7 @@ def single_leader(history: History) -> Cases:
         if rival is not None and rival.until > term.time:
             overlap = min(rival.until, term.until) - term.time
             detail = f"n{rival.node} and n{term.node} both led for {overlap:.3f} s"
-            yield Violation(term.time, "two leaders", detail)
+            yield Violation(term.time, _cause_of_overlap(history, rival, term), detail)
         elif previous is not None and previous.node != term.node:
             yield Held()
         last_terms[term.node] = term
@@ -99,6 +102,15 @@ def agent_stays_healthy(history: History) -> Cases:
             yield Violation(usage.time, "log", f"n{usage.node} has logged {usage.log_bytes} bytes")
         else:
             yield Held()
+
+
+def _cause_of_overlap(history: History, rival: Led, term: Led) -> str:
+    round_starts = [round_.start for round_ in history.rounds if round_.start < term.time]
+    round_start = max(round_starts, default=-math.inf)
+    for node in (rival.node, term.node):
+        if history.started(history.process_at(node, term.time)) > round_start:
+            return LEADER_RESTARTED
+    return "two leaders that knew each other"
 
 
 def _check_success(round_: Round, rotation: Rotated) -> Held | Violation:

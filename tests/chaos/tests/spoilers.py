@@ -81,6 +81,12 @@ def message_is_lost_before_joining(story: Story) -> None:
     story.change(story.find(Snapshot, node=2), time=5)
 
 
+@breaks(messages.no_silent_loss, messages.JUST_JOINED)
+def message_is_lost_before_meeting_its_sender(story: Story) -> None:
+    message_is_lost(story)
+    story.change(story.find(Snapshot, node=2), up=[2, 3], members_up=2)
+
+
 @breaks(messages.missed_before_gap, "gap")
 def missed_names_another_sender(story: Story) -> None:
     message_is_lost(story)
@@ -145,26 +151,20 @@ def lone_sender_confirms(story: Story) -> None:
 # Latest messages
 
 
-@breaks(latest.latest_replaces, "the writer saw all members")
+@breaks(latest.latest_replaces, "the writer had received the older message")
 def older_message_wins(story: Story) -> None:
     story.change_agents(NODES, latest={"set-a": "m4"})
 
 
-@breaks(latest.latest_replaces, "the writer saw all members")
+@breaks(latest.latest_replaces, latest.WRITER_LACKED_WINNER)
+def older_message_wins_over_uninformed_writer(story: Story) -> None:
+    older_message_wins(story)
+    story.change(story.find(Received, node=1, message="m4"), time=12)
+
+
+@breaks(latest.latest_replaces, "the topic has no latest message")
 def latest_message_disappears(story: Story) -> None:
     story.change_agents(NODES, latest={})
-
-
-@breaks(latest.latest_replaces, latest.WRITER_SAW_SOME)
-def older_message_wins_over_minority(story: Story) -> None:
-    older_message_wins(story)
-    story.change(story.find(Snapshot, node=1), up=[1, 3], members_up=2)
-
-
-@breaks(latest.latest_replaces, latest.WRITER_SAW_NOBODY)
-def older_message_wins_over_lone_writer(story: Story) -> None:
-    older_message_wins(story)
-    story.change(story.find(Snapshot, node=1), up=[1], members_up=1)
 
 
 @breaks(latest.latest_converges, "after leave")
@@ -302,9 +302,14 @@ def rotation_names_wrong_member(story: Story) -> None:
     story.change(story.find(Rotated), status=1, output="missing: n2@lab.test")
 
 
-@breaks(operations.single_leader, "two leaders")
+@breaks(operations.single_leader, "two leaders that knew each other")
 def terms_overlap(story: Story) -> None:
     story.change(story.find(Led, node=2), time=4.9)
+
+
+@breaks(operations.single_leader, operations.LEADER_RESTARTED)
+def restarted_node_leads_too(story: Story) -> None:
+    story.add(Led(12, node=2, until=20), Led(14, node=3, until=15))
 
 
 @breaks(operations.agent_stays_healthy, "exit")
