@@ -1,5 +1,6 @@
 """Gives each host a system time of its own, by preloading `clock.c`."""
 
+import os
 import struct
 import subprocess
 from pathlib import Path
@@ -8,7 +9,9 @@ from pathlib import Path
 def build_library(folder: Path) -> Path:
     library = folder / "clock.so"
     source = Path(__file__).with_name("clock.c")
-    subprocess.run(["cc", "-shared", "-fPIC", "-O1", "-o", library, source, "-ldl"], check=True)
+    command = ["cc", "-shared", "-fPIC", "-O1", "-o", str(library), str(source), "-ldl"]
+    # An interrupted compiler leaves temporary files, which must disappear with the folder.
+    subprocess.run(command, env=os.environ | {"TMPDIR": str(folder)}, check=True)
     return library
 
 

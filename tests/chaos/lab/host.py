@@ -40,8 +40,8 @@ class Host:
         self._folder = options.folder / f"n{node}"
         self._folder.mkdir(mode=0o700)
         self._runtime_dir = Path(f"/run/n{node}")
-        self._children: list[Child] = []
         self._agent: Child | None = None
+        self._leader: Child | None = None
         self._watcher: asyncio.Task | None = None
         self._is_stopping = False
 
@@ -65,18 +65,18 @@ class Host:
             # A leader that was killed could not say that its term was over.
             log.write("no\n")
         cookie = {"CHISME_COOKIE": LEADER_COOKIE}
-        leader = await self._spawn(self._leader_command(), self.leader_log, cookie)
-        self._children = [self._agent, leader]
+        self._leader = await self._spawn(self._leader_command(), self.leader_log, cookie)
         while self.is_running() and not await self._is_healthy():
             await asyncio.sleep(POLL_SECONDS)
         self.ready.set()
 
     async def stop(self, how: signal.Signals) -> None:
+        self._expect_leader_running()
         self._is_stopping = True
         self.ready.clear()
         self._recorder.add(Stopped(self._recorder.now(), self.process, how.name))
         self._signal(how)
-        for child in self._children:
+        for child in self._children():
             await child.wait()
         if self._watcher is not None:
             await self._watcher
@@ -171,8 +171,16 @@ class Host:
         status = await agent.wait()
         self._recorder.add(Exited(self._recorder.now(), self.process, status, self._is_stopping))
 
+    def _expect_leader_running(self) -> None:
+        """Without the leader program, the run would go on and check less."""
+        if self._leader is not None and self._leader.returncode is not None:
+            raise RuntimeError(f"the leader program has exited by itself: see {self.leader_log}")
+
+    def _children(self) -> list[Child]:
+        return [child for child in (self._agent, self._leader) if child is not None]
+
     def _signal(self, number: signal.Signals) -> None:
-        for child in self._children:
+        for child in self._children():
             if child.returncode is None:
                 with suppress(ProcessLookupError):
                     os.kill(child.pid, number)
