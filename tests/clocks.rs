@@ -50,6 +50,25 @@ fn clock_off_by_year_has_no_effect() {
     past.expect("left", &future.name, secs(5));
 }
 
+/// The agent is a day behind the command, as if the clock had been stepped since the agent started.
+#[test]
+fn key_change_expects_restarting_member_after_clock_step() {
+    let loopback = Loopback::new();
+    let one = Spec::named("n1").no_seeds().bind(&loopback.at(1));
+    let Some(one) = displaced(one, "-1d") else { return };
+    let one = one.start_ready();
+    expect_lives_in(&one, "yesterday");
+    let mut two = Spec::named("n2").seeds(&[&loopback.at(1)]).bind(&loopback.at(2)).start_ready();
+    one.expect_view(&[&two.name], secs(10));
+    two.expect_view(&[&one.name], secs(10));
+    two.leave();
+    one.expect("left", &two.name, secs(10));
+
+    let run = one.run(&["keys", "revoke", "--others"]);
+    assert_eq!(run.status, Some(1), "{run}");
+    assert!(run.stderr.contains(&two.name), "{run}");
+}
+
 /// Checks that libfaketime works. Otherwise the test would prove nothing.
 #[track_caller]
 fn expect_lives_in(agent: &Agent, when: &str) {

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
-use anyhow::bail;
+use anyhow::{Context, bail};
 use chisme::{Member, MemberState};
 
 use super::keys::names;
@@ -35,8 +35,9 @@ impl Roster {
     /// # Errors
     /// If the agent has not joined its cluster, so that it would change only its own keys.
     pub(super) async fn read(client: &Client, without_missing: bool) -> anyhow::Result<Self> {
+        let status = client.status().await?;
         let mut roster = Self {
-            left_after: SystemTime::now() - RESTART_TIME,
+            left_after: agent_time(client, status.uptime_s).await? - RESTART_TIME,
             expected: BTreeSet::new(),
             skipped: BTreeSet::new(),
         };
@@ -45,7 +46,6 @@ impl Roster {
             roster.skip(absent);
             return Ok(roster);
         }
-        let status = client.status().await?;
         if status.unanswered > 0 && roster.expected.len() == 1 {
             bail!(
                 "{} is alone and no seed answers, so only its own keys would change (wait until it has joined, or add --without-missing)",
@@ -113,6 +113,17 @@ impl Roster {
         }
         !member.is_forgotten && member.since >= self.left_after
     }
+}
+
+/// Returns the current time on the scale of `Member::since`.
+///
+/// The agent counts from the system time at its start, so its scale differs from the system time
+/// after the clock has been stepped.
+async fn agent_time(client: &Client, uptime_s: u64) -> anyhow::Result<SystemTime> {
+    let members = client.members().await?;
+    let local = members.iter().find(|member| member.is_local);
+    let started = local.context("the agent does not list itself")?.since;
+    Ok(started + Duration::from_secs(uptime_s))
 }
 
 #[cfg(test)]
