@@ -40,9 +40,9 @@ def record_survives_restart(history: History) -> Cases:
     Quote(Guide.AGENT, "Another cookie, without a break"),
     Quote(
         Guide.AGENT,
-        "If a member does not accept the new key within `--timeout`, the command names it and"
-        " fails",
+        "Exit status 0 means that every member that the agent knows has confirmed all three steps.",
     ),
+    Quote(Guide.AGENT, "then names the missing members and exits with status 1"),
 )
 def key_rotation(history: History) -> Cases:
     """After status 0, all members have the new key only. Otherwise the command names the culprits.
