@@ -155,8 +155,7 @@ pub(super) fn targets(judged: &[Judged]) -> String {
     for judged in judged {
         let place = judged.place();
         for line in &judged.expectations {
-            let mark = if line.met { "met   " } else { "MISSED" };
-            _ = writeln!(text, "{mark}  {place}: {}", expectation(line));
+            _ = writeln!(text, "{}  {place}: {}", mark(line), expectation(line));
         }
     }
     text
@@ -204,6 +203,15 @@ fn worst_miss<'a>(batch: &'a Batch, name: &str) -> Option<&'a Expectation> {
     worst
 }
 
+/// Returns whether an expectation is met, as a word of fixed width.
+const fn mark(line: &Expectation) -> &'static str {
+    match (line.met, line.known_miss) {
+        (true, _) => "met   ",
+        (false, true) => "known ",
+        (false, false) => "MISSED",
+    }
+}
+
 /// Formats an expectation, such as `detection.p99 11.2 s, wanted at most 12 s`.
 fn expectation(line: &Expectation) -> String {
     let got = match line.got {
@@ -222,12 +230,7 @@ fn with_unit(value: f64, unit: &str) -> String {
 pub(super) fn run(outcome: &Outcome, again: &Again) -> String {
     let mut text = String::new();
     for line in &outcome.expectations {
-        let mark = match (line.met, line.known_miss) {
-            (true, _) => "met   ",
-            (false, true) => "known ",
-            (false, false) => "MISSED",
-        };
-        _ = writeln!(text, "{mark}  {}", expectation(line));
+        _ = writeln!(text, "{}  {}", mark(line), expectation(line));
     }
     for (mark, count) in &outcome.effect_counts {
         _ = writeln!(text, "{count:>8}  {mark}");

@@ -123,6 +123,25 @@ fn targets_are_judged_over_all_seeds() {
 }
 
 #[test]
+fn known_miss_of_a_target_excuses_only_its_own_key() {
+    let file = |known: &str| {
+        let target = "[[target]]\nexpect = { downs = 0, detection = { p50 = '1ms' } }";
+        format!("seeds = '3..5'\n{CRASH}\n{target}\nknown_misses = [{known}]\n")
+    };
+    let results = sweep(&file(""), 2);
+
+    let verdict = judge_targets(&scenario(&file("'downs'")), &results)[0].verdict();
+    let cause = verdict.cause().expect("the detection time is missed");
+    assert!(cause.contains("detection.p50") && !cause.contains("downs"), "{cause}");
+
+    let both = scenario(&file("'downs', 'detection.p50'"));
+    assert_eq!(judge_targets(&both, &results)[0].verdict(), Verdict::Passed);
+
+    let error = Scenario::parse("crash", &file("'flaps'")).expect_err("flaps have no limit");
+    assert!(error.to_string().contains("target.0.known_misses"), "{error}");
+}
+
+#[test]
 fn rates_count_only_running_nodes() {
     let scenario_text = CRASH.replace("count = 4", "count = 8").replace("[4, 6]", "[8]");
     let scenario_text = scenario_text.replace("quiet = \"0s\"", "quiet = \"20s\"");

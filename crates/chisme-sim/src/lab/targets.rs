@@ -33,8 +33,12 @@ pub fn judge_targets(scenario: &Scenario, results: &[Results]) -> Vec<Judged> {
         let summary = results.summary();
         let mut expectations = Vec::new();
         for target in &scenario.targets {
-            if applies(target, scenario, &results.point) {
-                expectations.extend(expect::lines(&target.expect, &summary));
+            if !applies(target, scenario, &results.point) {
+                continue;
+            }
+            for mut line in expect::lines(&target.expect, &summary) {
+                line.known_miss = target.known_misses.contains(&line.what);
+                expectations.push(line);
             }
         }
         if !expectations.is_empty() {
@@ -62,9 +66,9 @@ fn applies(target: &Target, scenario: &Scenario, point: &Point) -> bool {
 }
 
 impl Judged {
-    /// Returns the missed targets as a verdict, or [`Verdict::Passed`].
+    /// Returns the missed targets as a verdict, or [`Verdict::Passed`]. Known misses do not count.
     pub fn verdict(&self) -> Verdict {
-        let missed = self.expectations.iter().filter(|line| !line.met);
+        let missed = self.expectations.iter().filter(|line| !line.met && !line.known_miss);
         let missed: Vec<String> = missed.map(expect::tell).collect();
         if missed.is_empty() {
             return Verdict::Passed;

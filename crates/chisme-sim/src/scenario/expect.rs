@@ -79,6 +79,9 @@ pub struct Target {
     pub at: BTreeMap<String, toml::Value>,
     /// The upper limits.
     pub expect: Expect,
+    /// The keys of `expect` that are missed today. They are reported, but are no failure.
+    #[serde(default)]
+    pub known_misses: Vec<String>,
 }
 
 /// An upper limit for a figure.

@@ -207,9 +207,15 @@ pub(super) fn expectations(scenario: &Scenario) -> Checked {
     limits(&scenario.expect).map_err(|error| error.within("expect"))?;
     for (n, target) in scenario.targets.iter().enumerate() {
         limits(&target.expect).map_err(|error| error.within(&format!("target.{n}.expect")))?;
+        let keys: Vec<String> = target.expect.limits().into_iter().map(|limit| limit.key).collect();
+        known_misses(&target.known_misses, &keys)
+            .map_err(|error| error.within(&format!("target.{n}")))?;
     }
-    let possible = scenario.expectations();
-    match scenario.known_misses.iter().find(|name| !possible.contains(*name)) {
+    known_misses(&scenario.known_misses, &scenario.expectations())
+}
+
+fn known_misses(names: &[String], possible: &[String]) -> Checked {
+    match names.iter().find(|name| !possible.contains(*name)) {
         None => Ok(()),
         Some(unknown) => wrong(
             "known_misses",
