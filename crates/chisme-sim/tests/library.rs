@@ -9,10 +9,10 @@ use std::sync::OnceLock;
 
 use chisme_sim::outcome::Verdict;
 use chisme_sim::scenario::{DetectorMode, Scenario};
-use chisme_sim::{Results, Sweep, dissect, runs_all};
+use chisme_sim::{Results, Sweep, dissect, judge_targets, runs_all};
 
 /// Scenarios that take minutes of processor time, because of 1,000 nodes or a large grid.
-/// `chisme-sim run` runs them.
+/// `.ci/nightly` runs them.
 const LARGE: [&str; 8] = [
     "bootstrap",
     "faulty-1000",
@@ -103,6 +103,24 @@ fn shipped_scenarios_pass() {
         }
     }
     assert!(failures.is_empty(), "seed 1 of\n{}", failures.join("\n"));
+}
+
+/// A target needs all seeds of its scenario, so `.ci/nightly` judges those of larger clusters.
+#[test]
+fn small_scenarios_meet_their_targets() {
+    let mut judged = Vec::new();
+    for name in names() {
+        let scenario = shipped(&name);
+        if scenario.targets.is_empty() || scenario.nodes.count > MANY {
+            continue;
+        }
+        let results = Sweep::new(scenario.seeds.clone()).run(&scenario, |_| ());
+        judged.extend(judge_targets(&scenario, &results));
+    }
+    assert!(!judged.is_empty(), "no small scenario has a target");
+    for target in judged {
+        assert_eq!(target.verdict(), Verdict::Passed);
+    }
 }
 
 #[test]
