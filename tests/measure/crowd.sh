@@ -18,17 +18,22 @@ CHISME_COOKIE=$(printf 'c0%.0s' {1..32})
 
 cpu() { cat /proc/"${pids[1]}"/task/*/schedstat | awk '{ sum += $1 } END { printf "%.0f", sum }'; }
 sent() { nft list chain inet chisme out | sed -n 's/.* bytes \([0-9]*\).*/\1/p'; }
-# pays WHEN [-]: memory, CPU and bytes of the agent in one minute. With `-`, the last two have no target.
+# pays NAME WHEN [-]: memory, CPU and bytes of the agent in one minute. With `-`, the last two have no target.
 pays() {
-    local bytes cpu
+    local bytes cpu memory
     bytes=$(sent) cpu=$(cpu)
     sleep 60
     # It ends if this host is too slow for it.
     kill -0 "${pids[0]}"
-    report "$1: sent, with headers" "$((($(sent) - bytes) / 60))" B/s "${2:-<= 250 B/s}"
-    report "$1: processor time" "$(awk -v ns=$(($(cpu) - cpu)) 'BEGIN { printf "%.2f", ns / 60e6 }')" ms/s "${2:-<= 1 ms/s}"
-    report "$1: resident" "$(sed -n 's/^VmRSS:[^0-9]*\([0-9]*\).*/\1/p' "/proc/${pids[1]}/status" |
-        awk '{ printf "%.1f", $1 / 1024 }')" MB "<= 20 MB"
+    bytes=$((($(sent) - bytes) / 60))
+    cpu=$(awk -v ns=$(($(cpu) - cpu)) 'BEGIN { printf "%.2f", ns / 60e6 }')
+    memory=$(sed -n 's/^VmRSS:[^0-9]*\([0-9]*\).*/\1/p' "/proc/${pids[1]}/status" | awk '{ printf "%.1f", $1 / 1024 }')
+    report "$2: sent, with headers" "$bytes" B/s "${3:-<= 250 B/s}"
+    report "$2: processor time" "$cpu" ms/s "${3:-<= 1 ms/s}"
+    report "$2: resident" "$memory" MB "<= 20 MB"
+    figure "agent $1.sent" "$bytes" B/s
+    figure "agent $1.cpu" "$cpu" ms/s
+    figure "agent $1.memory" "$memory" MB
 }
 
 # A line in this pipe lets the members come and go.
@@ -55,11 +60,14 @@ for count in "${@:-1000}"; do
         sleep 0.1
         seen=$(members_of 1)
     done
-    report "$count members: until the agent sees them" "$(ms $(($(now) - begun)))" ms -
+    joined=$(($(now) - begun))
+    report "$count members: until the agent sees them" "$(ms "$joined")" ms -
+    figure "agent join" "$(seconds "$joined")" s
+    figure "agent churn.every" "$every" s
     sleep 30
-    pays "$count members, at rest"
+    pays rest "$count members, at rest"
     echo >&3
-    pays "$count members, one comes or goes every $every s" -
+    pays churn "$count members, one comes or goes every $every s" -
     kill -KILL "${pids[@]}"
     # The next crowd needs its port.
     while [ -e "/proc/${pids[0]}" ]; do sleep 0.1; done

@@ -71,5 +71,7 @@ sleep 5
 for what in $phases; do
     before=$(downs) since=$(date +%s)
     "$what"
-    report "$n agents, ${what//_/ }, $(($(date +%s) - since)) s: false downs" "$(($(downs) - before))" "" 0
+    count=$(($(downs) - before))
+    report "$n agents, ${what//_/ }, $(($(date +%s) - since)) s: false downs" "$count" "" 0
+    figure "$what $n false_downs" "$count"
 done

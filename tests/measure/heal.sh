@@ -68,6 +68,11 @@ for kind in $(kinds); do
     times=$(sort -n "$work/times")
     target="<= 2000 ms" worst="<= 5000 ms"
     [ "$kind" = chisme ] || target=- worst=-
-    report "$kind: $n whole again, median of $runs" "$(ms "$(sed -n "$(((runs + 1) / 2))p" <<<"$times")")" ms "$target"
-    report "$kind: $n whole again, slowest of $runs" "$(ms "$(tail -1 <<<"$times")")" ms "$worst"
+    median=$(sed -n "$(((runs + 1) / 2))p" <<<"$times")
+    slowest=$(tail -1 <<<"$times")
+    report "$kind: $n whole again, median of $runs" "$(ms "$median")" ms "$target"
+    report "$kind: $n whole again, slowest of $runs" "$(ms "$slowest")" ms "$worst"
+    [ "$kind" = chisme ] || continue
+    figure "heal $n p50" "$(seconds "$median")" s
+    figure "heal $n max" "$(seconds "$slowest")" s
 done

@@ -52,13 +52,23 @@ for kind in $(kinds); do
     nft flush chain inet chisme in
 
     rss=$(for pid in "${pids[@]}"; do sed -n 's/^VmRSS:[^0-9]*\([0-9]*\).*/\1/p' "/proc/$pid/status"; done | sort -n)
-    report "$kind: resident, median of $n" "$(mb "$(sed -n "$(((n + 1) / 2))p" <<<"$rss")")" MB "$(target "$kind" "<= 7 MB")"
-    report "$kind: resident, largest of $n" "$(mb "$(tail -1 <<<"$rss")")" MB "$(target "$kind" "<= 7 MB")"
-    report "$kind: CPU" "$(awk -v c=$((cpu1 - cpu0)) -v t=$((cpu1_at - cpu0_at)) -v n="$n" 'BEGIN { printf "%.2f", c / t * 1000 / n }')" \
-        ms/s "$(target "$kind" "<= 1 ms/s")"
-    report "$kind: wake-ups" "$(awk -v w=$((wakes1 - wakes0)) -v t=$((wakes1_at - wakes0_at)) -v n="$n" 'BEGIN { printf "%.1f", w / t * 1e9 / n }')" /s -
-    report "$kind: IP bytes sent" "$(awk -v b=$((sent1 - sent0)) -v t=$((sent1_at - sent0_at)) -v n="$n" 'BEGIN { printf "%.0f", b / t * 1e9 / n }')" \
-        B/s "$(target "$kind" "<= 300 B/s")"
+    median=$(mb "$(sed -n "$(((n + 1) / 2))p" <<<"$rss")")
+    largest=$(mb "$(tail -1 <<<"$rss")")
+    load=$(awk -v c=$((cpu1 - cpu0)) -v t=$((cpu1_at - cpu0_at)) -v n="$n" 'BEGIN { printf "%.2f", c / t * 1000 / n }')
+    sent=$(awk -v b=$((sent1 - sent0)) -v t=$((sent1_at - sent0_at)) -v n="$n" 'BEGIN { printf "%.0f", b / t * 1e9 / n }')
+    wakes=$(awk -v w=$((wakes1 - wakes0)) -v t=$((wakes1_at - wakes0_at)) -v n="$n" 'BEGIN { printf "%.1f", w / t * 1e9 / n }')
+    report "$kind: resident, median of $n" "$median" MB "$(target "$kind" "<= 7 MB")"
+    report "$kind: resident, largest of $n" "$largest" MB "$(target "$kind" "<= 7 MB")"
+    report "$kind: CPU" "$load" ms/s "$(target "$kind" "<= 1 ms/s")"
+    report "$kind: wake-ups" "$wakes" /s -
+    report "$kind: IP bytes sent" "$sent" B/s "$(target "$kind" "<= 300 B/s")"
+    if [ "$kind" = chisme ]; then
+        figure "idle $n memory.p50" "$median" MB
+        figure "idle $n memory.max" "$largest" MB
+        figure "idle $n cpu" "$load" ms/s
+        figure "idle $n wakeups" "$wakes" /s
+        figure "idle $n sent" "$sent" B/s
+    fi
     report "$kind: downs printed meanwhile" "$("${kind}_downs")" "" "$(target "$kind" 0)"
     for i in "${pids[@]}"; do kill -KILL "$i" 2>/dev/null || true; done
     net=127.$((RANDOM % 200 + 20)).$((RANDOM % 250))

@@ -58,7 +58,7 @@ victims() {
 }
 # quantile FILE COLUMN PERCENT, in seconds.
 quantile() {
-    sort -n -k"$2,$2" "$1" | awk -v c="$2" -v p="$3" '{ v[NR] = $c } END { i = int((NR * p + 99) / 100); printf "%.3f", v[i < 1 ? 1 : i] / 1e9 }'
+    seconds "$(sort -n -k"$2,$2" "$1" | awk -v c="$2" -v p="$3" '{ v[NR] = $c } END { i = int((NR * p + 99) / 100); print v[i < 1 ? 1 : i] }')"
 }
 # Prints, for each time that a quarter of all is killed at once, after how many ns all others knew of all victims.
 quarters() {
@@ -114,6 +114,8 @@ for signal in $signals; do
             "$(quantile "$file" 2 50)" "$(quantile "$file" 2 99)"
     done
     printf '\n'
+    figure "${signal,,} $n p50" "$(quantile "$work/chisme.$signal" 2 50)" s
+    figure "${signal,,} $n p99" "$(quantile "$work/chisme.$signal" 2 99)" s
 done
 if [ -z "${PRESET:-}" ]; then
     echo "targets for all, p50 and p99: SIGKILL 0.02 and 0.10 s of 32 agents, 0.05 and 0.25 s of 128, 0.05 and 0.50 s at"

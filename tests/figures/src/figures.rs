@@ -1,0 +1,183 @@
+//! The contents of `figures.toml`, and how a new measurement changes them.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context, Result, bail, ensure};
+use serde::{Deserialize, Serialize};
+
+const HEADER: &str = "\
+# Measured figures. The jobs of .ci/nightly write this file, and the documents in quotes.toml quote it.
+#
+#   command       what measures the figures of the section
+#   date          when a figure of the section last changed
+#   carried_over  where the figures were copied from, if `command` has not written them here
+#   tolerance     for each unit, the relative change that counts as noise and leaves the old value in place
+
+";
+
+/// Values by name. A value is a number with its unit, such as `4.2 s`, or a word, such as `never`.
+pub(crate) type Values = BTreeMap<String, String>;
+
+/// All sections, by name.
+#[derive(Debug, Deserialize, Serialize)]
+pub(crate) struct Figures(BTreeMap<String, Section>);
+
+/// The figures that one command measures. [`HEADER`] describes the fields.
+#[derive(Debug, Default, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+struct Section {
+    command: String,
+    date: String,
+    carried_over: Option<String>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    tolerance: BTreeMap<String, f64>,
+    figures: Values,
+}
+
+impl Figures {
+    pub(crate) fn parse(text: &str) -> Result<Self> {
+        Ok(toml::from_str(text)?)
+    }
+
+    pub(crate) fn to_toml(&self) -> Result<String> {
+        Ok(format!("{HEADER}{}", toml::to_string(self)?))
+    }
+
+    pub(crate) fn value(&self, section: &str, name: &str) -> Option<&str> {
+        Some(self.0.get(section)?.figures.get(name)?)
+    }
+
+    /// Replaces the figures of one section, and returns a line for each figure that differs.
+    pub(crate) fn record(
+        &mut self,
+        section: &str,
+        command: &str,
+        today: &str,
+        mut measured: Values,
+    ) -> Vec<String> {
+        let section = self.0.entry(section.to_owned()).or_default();
+        let mut changes = Vec::new();
+        for (name, new) in &mut measured {
+            match section.figures.get(name) {
+                None => changes.push(format!("{name}: new -> {new}")),
+                Some(old) if old == new => {}
+                Some(old) if section.is_noise(old, new) => {
+                    changes.push(format!("{name}: stays {old} ({new} is within the tolerance)"));
+                    new.clone_from(old);
+                }
+                Some(old) => changes.push(format!("{name}: {old} -> {new}")),
+            }
+        }
+        for (name, old) in &section.figures {
+            if !measured.contains_key(name) {
+                changes.push(format!("{name}: {old} -> removed"));
+            }
+        }
+
+        let was_carried_over = section.carried_over.take().is_some();
+        if was_carried_over || section.figures != measured {
+            today.clone_into(&mut section.date);
+        }
+        command.clone_into(&mut section.command);
+        section.figures = measured;
+        changes
+    }
+}
+
+impl Section {
+    fn is_noise(&self, old: &str, new: &str) -> bool {
+        let Some((old, old_unit)) = quantity(old) else { return false };
+        let Some((new, new_unit)) = quantity(new) else { return false };
+        let Some(tolerance) = self.tolerance.get(old_unit) else { return false };
+        old_unit == new_unit && (new - old).abs() <= tolerance * old.abs()
+    }
+}
+
+/// Splits a value into its number and its unit, which is empty for a count.
+fn quantity(value: &str) -> Option<(f64, &str)> {
+    let (number, unit) = value.split_once(' ').unwrap_or((value, ""));
+    Some((number.replace(',', "").parse().ok()?, unit))
+}
+
+/// Parses lines of the form `NAME = VALUE`.
+pub(crate) fn parse_lines(text: &str) -> Result<Values> {
+    let mut values = Values::new();
+    for line in text.lines() {
+        let (name, value) = line
+            .split_once(" = ")
+            .with_context(|| format!("expected `NAME = VALUE`, found {line:?}"))?;
+        ensure!(!value.trim().is_empty(), "the figure {name:?} has no value");
+        if values.insert(name.to_owned(), value.trim().to_owned()).is_some() {
+            bail!("the figure {name:?} was measured twice");
+        }
+    }
+    ensure!(!values.is_empty(), "no figures on stdin");
+    Ok(values)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const FILE: &str = r#"
+        [real]
+        command = "measure"
+        date = "2026-01-01"
+        tolerance = { s = 0.25 }
+        figures = { crash = "4 s", memory = "8 MB" }
+
+        [copied]
+        command = "measure"
+        date = "2026-01-01"
+        carried_over = "from the guide"
+        figures = { crash = "4 s" }
+    "#;
+
+    /// Records these lines, and returns the changes and the file as it is read back.
+    fn record(section: &str, lines: &str) -> Result<(Vec<String>, Figures)> {
+        let mut figures = Figures::parse(FILE)?;
+        let changes = figures.record(section, "measure", "2026-02-02", parse_lines(lines)?);
+        Ok((changes, Figures::parse(&figures.to_toml()?)?))
+    }
+
+    #[test]
+    fn noise_leaves_the_file_unchanged() -> Result<()> {
+        let (changes, figures) = record("real", "crash = 4.9 s\nmemory = 8 MB")?;
+        assert_eq!(changes, ["crash: stays 4 s (4.9 s is within the tolerance)"]);
+        assert_eq!(figures.to_toml()?, Figures::parse(FILE)?.to_toml()?);
+        Ok(())
+    }
+
+    #[test]
+    fn changes_beyond_the_tolerance_of_the_unit_are_recorded() -> Result<()> {
+        let (changes, figures) = record("real", "crash = 2.9 s\nmemory = 8.1 MB")?;
+        assert_eq!(changes, ["crash: 4 s -> 2.9 s", "memory: 8 MB -> 8.1 MB"]);
+        assert_eq!(figures.value("real", "crash"), Some("2.9 s"));
+        assert_eq!(figures.0["real"].date, "2026-02-02");
+        Ok(())
+    }
+
+    #[test]
+    fn recording_replaces_only_its_own_section() -> Result<()> {
+        let (changes, figures) = record("real", "memory = 8 MB\nheal = never")?;
+        assert_eq!(changes, ["heal: new -> never", "crash: 4 s -> removed"]);
+        assert_eq!(figures.value("real", "crash"), None);
+        assert_eq!(figures.value("copied", "crash"), Some("4 s"));
+        Ok(())
+    }
+
+    #[test]
+    fn measured_figures_are_no_longer_carried_over() -> Result<()> {
+        let (_, figures) = record("copied", "crash = 4 s")?;
+        assert_eq!(figures.0["copied"].carried_over, None);
+        assert_eq!(figures.0["copied"].date, "2026-02-02");
+        Ok(())
+    }
+
+    #[test]
+    fn incomplete_measurements_are_rejected() {
+        for lines in ["", "crash", "crash = ", "crash = 4 s\ncrash = 5 s"] {
+            assert!(parse_lines(lines).is_err(), "{lines:?}");
+        }
+    }
+}

@@ -1,0 +1,357 @@
+#!/usr/bin/env python3
+"""Runs the simulator, and records the results in tests/figures/figures.toml.
+
+    simulated.py scenarios JOB NAME...  each scenario with its own seeds; fails on a miss that is not a known miss
+    simulated.py baseline               chisme and foca alone under the same faults, for RESULTS.md
+    simulated.py presets                the cost and detection time of each preset, for CAPACITY.md
+    simulated.py capacity MEMBERS...    what a member costs in clusters of these sizes, for CAPACITY.md
+
+From 1,000 members on, `capacity` also runs crowd.sh, which needs root. 5,000 and 10,000 take 1.5 hours and 15 GB.
+
+CHISME_SIM=FILE  use this simulator instead of building one
+KEEP=FOLDER      keep the raw results there, and reuse those that exist. Empty it after any change of code or scenarios.
+"""
+
+import json
+import os
+import re
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parents[2]
+
+# From this size on, a simulation takes minutes, so each figure comes from one run.
+LARGE = 1000
+
+# The scenarios that RESULTS.md compares with foca alone.
+COMPARED = """
+    address-reuse auth-hostile clock-step-back crash-one flipflop-ingress lifeguard-detection loss80 majorities-ring
+    pause-one-wakes port-unreachable restart-new-address rolling-restart scale-down split-half-heal split-three-ways
+    steady-loss suspected-load swizzle-clog zone-loss
+""".split()
+
+PARTITIONS = {
+    "complete": '{ off = "half" }',
+    "partial": '{ bridge = "node[0]" }',
+    "one-way": '{ from = "half", to = "rest" }',
+}
+
+# When the partition of the scenario `partition-kinds` ends, in seconds.
+PARTITION_END = 65
+
+
+class Simulator:
+    """Runs `chisme-sim`, and collects the problems that it finds."""
+
+    def __init__(self, folder):
+        self.folder = Path(folder).resolve()
+        self.folder.mkdir(parents=True, exist_ok=True)
+        self.problems = []
+        self.program = os.environ.get("CHISME_SIM")
+        if self.program is None:
+            subprocess.run(["cargo", "build", "--release", "--quiet", "-p", "chisme-sim-cli"], check=True)
+            self.program = Path(os.environ.get("CARGO_TARGET_DIR", "target"), "release/chisme-sim")
+
+    def run(self, label, *args):
+        """Returns the JSON document of `chisme-sim run ARGS`, with the `seconds` and `kilobytes` that it took."""
+        file = self.folder / f"{label}.json"
+        if not file.exists():
+            file.write_text(json.dumps(self.simulate(args)))
+        result = json.loads(file.read_text())
+        print(f"{label}: {result['verdict']}, {len(result['runs'])} runs, {result['seconds']:.0f} s", flush=True)
+        if result["verdict"] != "passed":
+            self.problems.append(f"{label}: failed runs or missed targets; repeat with: chisme-sim run {' '.join(args)}")
+        return result
+
+    def simulate(self, args):
+        start = time.monotonic()
+        # If the allocator returns memory to the kernel, it splits huge pages, and each access takes longer.
+        environment = {**os.environ, "MIMALLOC_PURGE_DELAY": "-1"}
+        process = subprocess.Popen([self.program, "run", *args, "--json"], stdout=subprocess.PIPE, env=environment)
+        output = process.stdout.read()
+        _, status, usage = os.wait4(process.pid, 0)
+        # Status 1 comes with a document that says what failed.
+        if os.waitstatus_to_exitcode(status) not in (0, 1):
+            sys.exit(f"chisme-sim run {' '.join(args)} did not finish")
+        return {**json.loads(output), "seconds": time.monotonic() - start, "kilobytes": usage.ru_maxrss}
+
+    def history(self, *args):
+        return subprocess.run([self.program, "replay", *args, "-v"], stdout=subprocess.PIPE, text=True).stdout
+
+
+def record(section, command, figures):
+    lines = "".join(f"{' '.join(name.split())} = {value}\n" for name, value in figures.items())
+    program = ["cargo", "run", "--quiet", "-p", "chisme-figures", "record", section, command]
+    subprocess.run(program, input=lines, text=True, check=True)
+
+
+def settings(*assignments):
+    return [word for assignment in assignments for word in ("--set", assignment)]
+
+
+def show(value, digits, unit=""):
+    """Formats a figure. A dash means that there was nothing to measure."""
+    return "-" if value is None else f"{value:,.{digits}f} {unit}".strip()
+
+
+def show_point(point):
+    """Formats a grid point, such as `network.loss=0.1 nodes.count=32`."""
+    return " ".join(f"{key}={json.dumps(value)}" for key, value in point.items()).replace('"', "")
+
+
+def show_limit(line, got):
+    """Formats the measured value of an expectation."""
+    return show(got, 0 if got is None or got.is_integer() else 2, line["unit"])
+
+
+def scenarios(simulator, job, *names):
+    figures = {}
+    for name in names:
+        result = simulator.run(name, name)
+        figures |= overview(name, result)
+        figures |= limits(name, result)
+        if name in TABLES:
+            figures |= TABLES[name](result)
+        for miss in no_longer_missed(result):
+            simulator.problems.append(f"{name}: {miss} is no longer missed: remove it from known_misses")
+    record(job, f".ci/nightly {job}", figures)
+
+
+def overview(name, result):
+    """Returns the figures that show whether a change affects a scenario. Each is that of the worst grid point."""
+    points = [point["chisme"] for point in result["points"]]
+    columns = [
+        ("converged.max", [point["converged"] for point in points], 2, "s"),
+        ("known_to_all.p50", [point["last_detection"]["p50"] for point in points], 2, "s"),
+        ("false_downs", [point["false_downs"] for point in points], 0, ""),
+        ("sent", [point["bytes_per_second"] for point in points], 0, "B/s"),
+    ]
+    figures = {}
+    for what, values, digits, unit in columns:
+        values = [value for value in values if value is not None]
+        if values:
+            figures[f"{name} {what}"] = show(max(values), digits, unit)
+    return figures
+
+
+def known_misses(result):
+    """Returns the expectations of all runs that the scenario lists in `known_misses`, by key."""
+    misses = {}
+    for run in result["runs"]:
+        for line in run["expectations"]:
+            if line["known_miss"]:
+                misses.setdefault(line["what"], []).append(line)
+    return misses
+
+
+def limits(name, result):
+    """Returns the measured value of each target, and how often each known miss occurs."""
+    figures = {}
+    for target in result["targets"]:
+        for line in target["expectations"]:
+            kind = "known miss: target" if line["known_miss"] else "target"
+            figures[f"{name} {kind} {show_point(target['point'])} {line['what']}"] = show_limit(line, line["got"])
+    for what, lines in known_misses(result).items():
+        missed = [line for line in lines if not line["met"]]
+        figures[f"{name} known miss: {what} runs"] = f"{len(missed)} of {len(lines)}"
+        # `quiet` is met or missed, and has no value.
+        values = [line["got"] for line in missed if line["got"] is not None and what != "quiet"]
+        if values:
+            figures[f"{name} known miss: {what} worst"] = show_limit(lines[0], max(values))
+    return figures
+
+
+def no_longer_missed(result):
+    met = [what for what, lines in known_misses(result).items() if all(line["met"] for line in lines)]
+    for target in result["targets"]:
+        for line in target["expectations"]:
+            if line["known_miss"] and line["met"]:
+                met.append(f"the target {line['what']} at {show_point(target['point']) or 'all points'}")
+    return met
+
+
+def pause_ladder(result):
+    """Returns for each preset the shortest freeze that causes a Down, and the step before it."""
+    figures = {}
+    for point in result["points"]:
+        preset = f"pause-ladder {point['point']['config.preset']}"
+        if f"{preset} down" in figures:
+            continue
+        number, unit = re.fullmatch(r"(\d+)(ms|s)", point["point"]["fault.0.for"]).groups()
+        seconds = int(number) / 1000 if unit == "ms" else int(number)
+        outcome = "down" if point["chisme"]["downs"] > 0 else "tolerated"
+        figures[f"{preset} {outcome}"] = f"{seconds:g} s"
+    return figures
+
+
+def parameter_sweep(result):
+    figures = {}
+    for point in result["points"]:
+        config, summary = point["point"]["config"], point["chisme"]
+        timing = " ".join(config[key] for key in ["probe_period", "suspicion_timeout", "ask_period"])
+        row = f"parameter-sweep {timing} loss={point['point']['network.loss']}"
+        # In each run, 127 members rightly report the crashed host.
+        frozen_downs = summary["downs"] - 127 * summary["runs"]
+        figures[f"{row} known_to_all.p50"] = show(summary["last_detection"]["p50"], 1, "s")
+        figures[f"{row} frozen_downs"] = show(frozen_downs, 0)
+        figures[f"{row} datagrams_in_faults"] = show(summary["datagrams_in_faults"], 1)
+    return figures
+
+
+# The scenarios that have a table of their own in RESULTS.md.
+TABLES = {"pause-ladder": pause_ladder, "parameter-sweep": parameter_sweep}
+
+
+def baseline(simulator):
+    figures = {}
+    for kind in PARTITIONS:
+        for nodes in [3, 5, 32]:
+            for detector, title in [("chisme", "chisme"), ("baseline", "foca alone")]:
+                for what, value in partition(simulator, kind, nodes, detector).items():
+                    figures[f"{kind} {nodes} {title} {what}"] = value
+    record("partitions", ".ci/nightly baseline", figures)
+
+    figures = {}
+    for name in COMPARED:
+        for point in simulator.run(f"baseline-{name}", name, "--seeds", "1..3", "--baseline")["points"]:
+            for detector, summary in [("chisme", point["chisme"]), ("foca", point["baseline"])]:
+                row = f"{name} {show_point(point['point'])} {detector}"
+                figures[f"{row} converged.max"] = show(summary["converged"], 2, "s")
+                figures[f"{row} known_to_all.p50"] = show(summary["last_detection"]["p50"], 2, "s")
+                figures[f"{row} false_downs"] = show(summary["false_downs"], 0)
+                figures[f"{row} datagrams_in_faults"] = show(summary["datagrams_in_faults"], 1)
+    record("baseline", ".ci/nightly baseline", figures)
+
+
+def partition(simulator, kind, nodes, detector):
+    """Returns what the nodes believe at the end of a partition, and how long it takes to heal."""
+    changes = settings(f"nodes.count={nodes}", f"fault.0.cut={PARTITIONS[kind]}", f'detector="{detector}"', "grid={}")
+    result = simulator.run(f"partition-{kind}-{nodes}-{detector}", "partition-kinds", "--seeds", "1..20", *changes)
+    times = sorted(run["converged"] for run in result["runs"] if run["converged"] is not None)
+    heals = [show(seconds, 1, "s") for seconds in times] + ["never"] * (len(result["runs"]) - len(times))
+
+    states = final_states(simulator.history("partition-kinds", "--seed", "1", *changes))
+    bridge = [0] if kind == "partial" else []
+    others = range(len(bridge), nodes)
+    a, b = others[: len(others) // 2], others[len(others) // 2 :]
+    return {
+        "a_sees_b": beliefs(states, (a, b)),
+        "b_sees_a": beliefs(states, (b, a)),
+        "own_side": beliefs(states, (a, a), (b, b)),
+        "bridge_sees_all": beliefs(states, (bridge, others)) if bridge else "-",
+        "heals.p50": heals[len(heals) // 2],
+        "heals.max": heals[-1],
+    }
+
+
+def final_states(history):
+    """Returns how each node sees each other node at the end of the partition, by (observer, subject)."""
+    states = {}
+    for at, observer, state, subject in re.findall(r"^ *([0-9.]+) s  n(\d+): (\w+) n(\d+)$", history, re.MULTILINE):
+        if float(at) < PARTITION_END:
+            states[int(observer), int(subject)] = state
+    if not states:
+        sys.exit("chisme-sim replay printed no changes of views")
+    return states
+
+
+def beliefs(states, *groups):
+    """Describes how observers see subjects, such as `88.3 % down, 2 % suspected`. A group is a pair of both."""
+    views = []
+    for observers, subjects in groups:
+        views += [states.get((observer, subject)) for observer in observers for subject in subjects if observer != subject]
+    parts = []
+    for state, word in [("down", "down"), ("suspect", "suspected")]:
+        count = views.count(state)
+        if count > 0:
+            parts.append(word if count == len(views) else f"{round(100 * count / len(views), 1):g} % {word}")
+    return ", ".join(parts) or "up"
+
+
+def presets(simulator):
+    figures = {}
+    for preset in ["lan", "fast", "wan", "local"]:
+        for what, value in crash_figures(host_crash(simulator, 128, preset)).items():
+            figures[f"{preset} {what}"] = value
+    record("presets", "tests/measure/simulated.py presets", figures)
+
+
+def host_crash(simulator, nodes, preset):
+    changes = settings(f"nodes.count={nodes}", "nodes.acquainted=true", f'config.preset="{preset}"')
+    return simulator.run(f"crash-{nodes}-{preset}", "crash-one", "--seeds", "1..5" if nodes < LARGE else "1", *changes)
+
+
+def crash_figures(result):
+    summary = result["points"][0]["chisme"]
+    return {
+        "sent_at_rest": show(summary["bytes_at_rest"], 0, "B/s"),
+        "datagrams_at_rest": show(summary["datagrams_at_rest"], 1),
+        "datagrams_peak": show(summary["peak_per_second"], 0),
+        "host_crash.p50": show(summary["last_detection"]["p50"], 1, "s"),
+        "host_crash.max": show(summary["last_detection"]["max"], 1, "s"),
+    }
+
+
+def capacity(simulator, *sizes):
+    for nodes in map(int, sizes):
+        count = f"nodes.count={nodes}"
+        start = settings("grid={}", count, 'nodes.spread="60s"', 'nodes.formed_within="60s"')
+        # All members restart within ten minutes.
+        restart = settings(
+            count,
+            'nodes.seeds="first(2)"',
+            "nodes.acquainted=true",
+            'quiet="0s"',
+            f'fault.0.rolling_restart.every="{600_000 // nodes}ms"',
+            "expect={ false_downs = 0 }",
+        )
+        results = {
+            "crash": host_crash(simulator, nodes, "lan"),
+            "known": simulator.run(f"known-{nodes}", "known-to-all", "--seeds", "1", *settings(count)),
+            "start": simulator.run(f"start-{nodes}", "bootstrap", *start),
+            "restart": simulator.run(f"restart-{nodes}", "rolling-restart", "--seeds", "1", *restart),
+        }
+        first = {name: result["runs"][0] for name, result in results.items()}
+        figures = crash_figures(results["crash"]) | {
+            "process_crash": show(first["known"]["last_detection"]["max"], 3, "s"),
+            "tag_change": show(first["known"]["converged"], 2, "s"),
+            "start": show(first["start"]["formed"], 1, "s"),
+            "restart.false_downs": show(first["restart"]["false_downs"], 0),
+            "restart.sent": show(first["restart"]["bytes_per_second"], 0, "B/s"),
+        }
+        if nodes >= LARGE:
+            for name, result in results.items():
+                figures[f"simulation {name}.time"] = show(result["seconds"] / 60, 0, "minutes")
+                figures[f"simulation {name}.memory"] = show(result["kilobytes"] * 1024 / 1e9, 1, "GB")
+            figures |= crowd(simulator.folder, nodes)
+        record(f"capacity-{nodes}", f"tests/measure/simulated.py capacity {nodes}", figures)
+
+
+def crowd(folder, nodes):
+    """Returns what one real agent costs among this many simulated members."""
+    file = folder / f"crowd-{nodes}.txt"
+    if not file.exists():
+        unfinished = file.with_suffix(".new")
+        unfinished.write_text("")
+        subprocess.run(["tests/measure/crowd.sh", str(nodes)], env={**os.environ, "FIGURES": unfinished}, check=True)
+        unfinished.rename(file)
+    return dict(line.split(" = ") for line in file.read_text().splitlines())
+
+
+def main():
+    commands = {command.__name__: command for command in [scenarios, baseline, presets, capacity]}
+    if len(sys.argv) < 2 or sys.argv[1] not in commands:
+        sys.exit(__doc__)
+    os.chdir(ROOT)
+    with tempfile.TemporaryDirectory() as temporary:
+        simulator = Simulator(os.environ.get("KEEP", temporary))
+        commands[sys.argv[1]](simulator, *sys.argv[2:])
+    if simulator.problems:
+        sys.exit("\n".join(simulator.problems))
+
+
+if __name__ == "__main__":
+    main()
