@@ -3,6 +3,7 @@
 #   build.sh image          the container image `chisme`, for Docker
 #   build.sh deb [FOLDER]   a Debian package, into FOLDER or the present one
 #   build.sh wheel [FOLDER] a Python wheel, for `pipx run chisme`; needs `pip install wheel`
+#   build.sh binary         only the binary; prints its path
 # BINARY=FILE: takes that binary, and builds none.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
@@ -112,6 +113,7 @@ END
 }
 
 case ${1:-} in
+    binary) static_binary ;;
     image | deb | wheel)
         binary=${BINARY:-$(static_binary)}
         "$@"

@@ -1,0 +1,43 @@
+name: Nightly
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+permissions:
+  contents: read
+jobs:
+  list:
+    runs-on: ubuntu-latest
+    outputs:
+      jobs: ${{ steps.list.outputs.jobs }}
+    steps:
+      - uses: actions/checkout@v4
+      - id: list
+        shell: bash
+        run: .ci/nightly --list | cut -d' ' -f1 | jq -Rnr '"jobs=\([inputs])"' >>"$GITHUB_OUTPUT"
+  run:
+    needs: list
+    name: ${{ matrix.job }}
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix:
+        job: ${{ fromJSON(needs.list.outputs.jobs) }}
+    env:
+      RUSTUP_TOOLCHAIN: "1.95.0"
+      CARGO_INCREMENTAL: "0"
+    steps:
+      - uses: actions/checkout@v4
+      - run: .ci/nightly ${{ matrix.job }}
+      - name: Show the figures that moved
+        if: ${{ !cancelled() }}
+        run: |
+          git diff --quiet || printf '````diff\n%s\n````\n' "$(git diff --unified=1)" >>"$GITHUB_STEP_SUMMARY"
+      - name: Keep the inputs that a fuzz target failed on
+        if: ${{ failure() }}
+        uses: actions/upload-artifact@v4
+        with:
+          name: ${{ matrix.job }}
+          path: tests/fuzz/artifacts
+          if-no-files-found: ignore
