@@ -1,19 +1,21 @@
 //! A client follows real servers that come, drain, freeze and go.
 
 use std::sync::mpsc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chisme::{Cluster, Cookie, Detector, Registration, Service, ServiceStatus};
 use chisme_tonic::ServiceChannel;
 use tokio::net::TcpListener;
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
+use tokio::time::Instant;
 use tonic::transport::server::TcpIncoming;
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity, Server, ServerTlsConfig};
 use tonic::{Code, Status};
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
 
-const SOON: Duration = Duration::from_secs(20);
+/// The deadline of every wait. It only ends a test that hangs.
+const SOON: Duration = Duration::from_secs(120);
 
 async fn node(name: &str, cookie: &Cookie) -> Cluster {
     let addr = "127.0.0.1:0".parse().expect("an address");
@@ -43,8 +45,25 @@ async fn call(client: &mut HealthClient<ServiceChannel>) -> Result<(), Status> {
     client.check(HealthCheckRequest::default()).await.map(drop)
 }
 
+#[tokio::test]
+async fn request_without_an_instance_fails_at_once() {
+    let client = node("client@h", &Cookie::random()).await;
+    let mut health = HealthClient::new(chisme_tonic::channel(&client, "health"));
+    // Only a wait for a timer advances a paused clock.
+    tokio::time::pause();
+    let begun = Instant::now();
+    let error = call(&mut health).await.expect_err("nothing runs");
+    assert_eq!((error.code(), begun.elapsed()), (Code::Unavailable, Duration::ZERO), "{error}");
+}
+
+/// Waits until `count` more calls have succeeded.
+async fn more_calls(calls: &mut watch::Receiver<u64>, count: u64) {
+    let wanted = *calls.borrow() + count;
+    calls.wait_for(|&done| done >= wanted).await.expect("no request was lost");
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn draining_loses_no_request_and_absence_fails_at_once() {
+async fn draining_loses_no_request() {
     let cookie = Cookie::random();
     let (client, a, b) =
         (node("client@h", &cookie).await, node("a@h", &cookie).await, node("b@h", &cookie).await);
@@ -52,31 +71,27 @@ async fn draining_loses_no_request_and_absence_fails_at_once() {
         server.connect(&client.local_addrs()[0].to_string()).await.expect("it answers");
     }
     let mut health = HealthClient::new(chisme_tonic::channel(&client, "health"));
-    let begun = Instant::now();
-    let error = call(&mut health).await.expect_err("nothing runs yet");
-    assert_eq!(error.code(), Code::Unavailable, "{error}");
-    assert!(begun.elapsed() < Duration::from_secs(1));
-
     let (first, stop_first) = serve(&a, Server::builder()).await;
     let (_second, _stop_second) = serve(&b, Server::builder()).await;
     client.wait_for_services(&["health"], SOON).await.expect("it is known");
     let mut instances = client.watch("health");
     while instances.next().await.expect("it runs").len() < 2 {}
-    let mut calls = health.clone();
+    let (counter, mut calls) = watch::channel(0);
     let steady = tokio::spawn(async move {
-        for _ in 0..300 {
-            call(&mut calls).await?;
-            tokio::time::sleep(Duration::from_millis(5)).await;
+        while !counter.is_closed() {
+            call(&mut health).await.expect("the request is answered");
+            counter.send_modify(|done| *done += 1);
         }
-        Ok::<_, Status>(())
     });
-    tokio::time::sleep(Duration::from_millis(300)).await;
+    more_calls(&mut calls, 50).await;
     first.drain().await.expect("it is registered");
     while instances.next().await.expect("it runs").len() > 1 {}
-    // The channel hears of it at the same moment; requests that are on their way end before the server does.
-    tokio::time::sleep(Duration::from_millis(100)).await;
+    // The channel hears of it at the same moment, but one request may still be on its way.
+    more_calls(&mut calls, 2).await;
     stop_first.send(()).expect("it runs");
-    steady.await.expect("no panic").expect("no request was lost");
+    more_calls(&mut calls, 200).await;
+    drop(calls);
+    steady.await.expect("no request was lost");
 }
 
 /// The connection stays open, and the kernel takes what is sent to a frozen process.
@@ -85,22 +100,21 @@ async fn requests_to_a_frozen_server_end_when_it_is_down() {
     let cookie = Cookie::random();
     let client = node("client@h", &cookie).await;
     let seed = client.local_addrs()[0];
-    let (freeze, frozen) = mpsc::channel::<()>();
+    let server = node("server@h", &cookie).await;
+    server.connect(&seed.to_string()).await.expect("it answers");
+    let (freeze, asked_to_freeze) = oneshot::channel();
+    let (confirm, frozen) = oneshot::channel();
+    let (thaw, asked_to_thaw) = mpsc::channel();
+    let server_node = server.clone();
     std::thread::spawn(move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         runtime.expect("it starts").block_on(async {
-            let server = node("server@h", &cookie).await;
-            server.connect(&seed.to_string()).await.expect("it answers");
-            let _running = serve(&server, Server::builder()).await;
-            loop {
-                if frozen.try_recv().is_ok() {
-                    // The node has a thread of its own, which goes on.
-                    server.block(vec![seed]).await.expect("it runs");
-                    _ = frozen.recv(); // blocks the only thread
-                    server.block(Vec::new()).await.expect("it runs");
-                }
-                tokio::time::sleep(Duration::from_millis(10)).await;
-            }
+            let _running = serve(&server_node, Server::builder()).await;
+            asked_to_freeze.await.expect("the test runs");
+            confirm.send(()).expect("the test runs");
+            // This blocks the only thread of the gRPC server.
+            asked_to_thaw.recv().expect("the test runs");
+            std::future::pending::<()>().await;
         });
     });
     client.wait_for_services(&["health"], SOON).await.expect("it is known");
@@ -113,11 +127,13 @@ async fn requests_to_a_frozen_server_end_when_it_is_down() {
     stream.message().await.expect("it answers").expect("a status");
 
     freeze.send(()).expect("it runs");
-    while call(&mut hasty).await.is_ok() {}
+    frozen.await.expect("it runs");
     let error = call(&mut hasty).await.expect_err("it is frozen");
     assert_eq!(error.code(), Code::Cancelled, "{error}");
-    let ended = async { tokio::join!(call(&mut health), stream.message()) };
-    let (called, streamed) = tokio::time::timeout(SOON, ended).await.expect("they end");
+    // The node of the server has a thread of its own, which goes on until now.
+    let silence = async { server.block(vec![seed]).await.expect("it runs") };
+    let ended = async { tokio::join!(call(&mut health), stream.message(), silence) };
+    let (called, streamed, ()) = tokio::time::timeout(SOON, ended).await.expect("they end");
     let error = called.expect_err("it is frozen");
     assert_eq!(
         (error.code(), error.message()),
@@ -125,7 +141,8 @@ async fn requests_to_a_frozen_server_end_when_it_is_down() {
     );
     streamed.expect_err("it is frozen");
 
-    freeze.send(()).expect("it runs");
+    thaw.send(()).expect("it runs");
+    server.block(Vec::new()).await.expect("it runs");
     client.wait_for_members(2, SOON).await.expect("it is back");
     client.wait_for_services(&["health"], SOON).await.expect("it is back");
     call(&mut health).await.expect("the connection is new");

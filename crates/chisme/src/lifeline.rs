@@ -194,3 +194,63 @@ async fn read_first_bytes(stream: &mut TcpStream) -> Option<Vec<u8>> {
     stream.read_exact(&mut bytes).await.ok()?;
     Some(bytes)
 }
+
+#[cfg(test)]
+mod tests {
+    use std::io::{ErrorKind, Read};
+
+    use socket2::{Domain, Socket, Type};
+    use tokio::time::Instant;
+
+    use super::*;
+
+    /// Connects to `to` from the address 127.0.0.`host`.
+    fn connect_from(host: u8, to: SocketAddr) -> std::net::TcpStream {
+        let socket = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
+        socket.bind(&SocketAddr::from(([127, 0, 0, host], 0)).into()).expect("loopback");
+        socket.connect(&to.into()).expect("it listens");
+        socket.set_read_timeout(Some(Duration::from_secs(120))).expect("not zero");
+        socket.into()
+    }
+
+    /// Opens a connection from each of these hosts, and checks that the listener closes only the last one.
+    async fn expect_only_last_refused(hosts: Vec<u8>) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        let addr = listener.local_addr().expect("it is bound");
+        let (node, _first_bytes) = mpsc::channel(MAX_WAITING);
+        tokio::spawn(accept(listener, Vec::new(), node));
+        // A paused clock stands still while a blocking task runs, so no timeout closes a connection.
+        let client = tokio::task::spawn_blocking(move || {
+            let mut streams: Vec<_> = hosts.iter().map(|&host| connect_from(host, addr)).collect();
+            let mut last = streams.pop().expect("there are hosts");
+            assert_eq!(last.read(&mut [0]).expect("it is closed"), 0);
+            for mut stream in streams {
+                stream.set_nonblocking(true).expect("a socket");
+                let error = stream.read(&mut [0]).expect_err("it is open");
+                assert_eq!(error.kind(), ErrorKind::WouldBlock);
+            }
+        });
+        client.await.expect("the checks hold");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn connections_of_one_address_are_limited() {
+        expect_only_last_refused(vec![9; 17]).await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn connections_of_many_addresses_are_limited() {
+        expect_only_last_refused((10..).take(65).collect()).await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn silent_stranger_is_disconnected_after_a_second() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+        let _stranger = connect_from(1, listener.local_addr().expect("it is bound"));
+        let (stream, from) = listener.accept().await.expect("a connection");
+        let (node, _first_bytes) = mpsc::channel(MAX_WAITING);
+        let accepted = Instant::now();
+        keep(stream, from, node).await;
+        assert_eq!(accepted.elapsed(), Duration::from_secs(1));
+    }
+}

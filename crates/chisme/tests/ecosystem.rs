@@ -10,7 +10,8 @@ use futures_core::Stream;
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 use tower::discover::Change;
 
-const SOON: Duration = Duration::from_secs(20);
+/// The deadline of every wait. It only ends a test that hangs.
+const SOON: Duration = Duration::from_secs(120);
 
 async fn started(name: &str, cookie: &Cookie) -> Cluster {
     let addr = "127.0.0.1:0".parse().expect("an address");

@@ -36,7 +36,7 @@ async fn every_line_names_its_node() {
         nodes.push(builder.start().await.expect("it starts"));
     }
     for node in &nodes {
-        node.wait_for_members(2, std::time::Duration::from_secs(10)).await.expect("both");
+        node.wait_for_members(2, std::time::Duration::from_secs(120)).await.expect("both");
     }
     for node in &nodes {
         node.leave().await;

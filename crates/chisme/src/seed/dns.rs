@@ -130,3 +130,22 @@ async fn both(
         (Err(one), Err(other)) => Err(more_serious(one, other)),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::future::{pending, ready};
+
+    use tokio::time::Instant;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn silent_family_delays_the_other_by_300_ms() {
+        let found = Ok(vec![IpAddr::from([10, 0, 0, 1])]);
+        let start = Instant::now();
+        assert_eq!(both(ready(found.clone()), pending()).await, found);
+        assert_eq!(start.elapsed(), Duration::from_millis(300));
+        assert_eq!(both(pending(), ready(found.clone())).await, found);
+        assert_eq!(start.elapsed(), Duration::from_millis(600));
+    }
+}

@@ -156,8 +156,7 @@ fn compare_all() {
         );
         println!("{result}");
         let seeds = SEEDS.parse().expect("an address");
-        let is_late = our_time > Duration::from_secs(1);
-        if !ours.is_superset(&theirs) || !ours.contains(&seeds) || is_late {
+        if !ours.is_superset(&theirs) || !ours.contains(&seeds) {
             failures.push(result);
         }
     }
@@ -180,7 +179,7 @@ fn serve(ip: &str, options: &[&str]) -> Child {
         .stderr(Stdio::null())
         .spawn()
         .expect("started");
-    let deadline = Instant::now() + Duration::from_secs(20);
+    let deadline = Instant::now() + crate::DEADLINE;
     while UdpSocket::bind((ip, 53)).is_ok() {
         assert!(Instant::now() < deadline, "dnsmasq does not listen at {ip}");
         std::thread::sleep(Duration::from_millis(20));

@@ -4,12 +4,10 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use chisme::seed::{ResolverSettings, SeedError, SeedOutcome};
-use chisme::{Cluster, Cookie};
+use chisme::{Cluster, Cookie, SeedCadence};
 
+use crate::DEADLINE;
 use crate::name_server::{NameServer, ip, srv};
-
-/// The timeout for finding the seeds: a node without members asks them every 1 to 15 s.
-const CADENCE: Duration = Duration::from_secs(20);
 
 async fn node(name: &str, bind: &str, seed: &str, server: &NameServer) -> Cluster {
     Cluster::builder(name)
@@ -28,7 +26,7 @@ fn port(node: &Cluster) -> u16 {
 
 async fn all_see(nodes: &[&Cluster]) {
     for node in nodes {
-        node.wait_for_members(nodes.len(), CADENCE).await.expect("a whole view");
+        node.wait_for_members(nodes.len(), DEADLINE).await.expect("a whole view");
     }
 }
 
@@ -49,7 +47,7 @@ async fn nodes_join_when_srv_record_appears() {
             polls.tick().await;
         }
     };
-    tokio::time::timeout(CADENCE, seen).await.expect("the answer is shown");
+    tokio::time::timeout(DEADLINE, seen).await.expect("the answer is shown");
 
     server.set("here.late.test.", [ip("127.0.0.1")]).await;
     let targets = [&a, &b].map(|node| srv(0, 0, port(node), "here.late.test."));
@@ -120,7 +118,12 @@ async fn dead_addresses_do_not_hide_live_seed() {
     }
     let a = node("a@h", "127.0.0.1:0", "127.0.0.1:1", &server).await;
     let seeds = ["many.test", "more.test", &format!("127.0.0.1:{}", port(&a))];
+    // The first look-up is the only one.
+    let mut cadence = SeedCadence::default();
+    cadence.alone_min = 10 * DEADLINE;
+    cadence.alone_max = 10 * DEADLINE;
     let mut builder = Cluster::builder("b@h")
+        .seed_cadence(cadence)
         .cookie(Cookie::new("a cookie for these tests").expect("long enough"))
         .bind("127.0.0.1:0".parse().expect("an address"))
         .resolver(ResolverSettings::with_nameservers(vec![server.addr()]));
@@ -128,6 +131,5 @@ async fn dead_addresses_do_not_hide_live_seed() {
         builder = builder.seed(seed);
     }
     let b = builder.start().await.expect("started");
-    // The time allows only one look-up.
-    b.wait_for_members(2, Duration::from_secs(1)).await.expect("it finds the live seed");
+    b.wait_for_members(2, DEADLINE).await.expect("it finds the live seed");
 }

@@ -1,17 +1,25 @@
 //! The results and errors of a single look-up.
 
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
+use std::sync::mpsc;
+use std::time::Duration;
 
 use chisme::seed::{DnsSeeds, Resolver, ResolverSettings, SeedError, SeedOutcome, Seeds};
 use hickory_server::proto::op::ResponseCode;
 use hickory_server::proto::rr::RecordType;
 use tokio::net::UdpSocket;
+use tokio::time::Instant;
 
+use crate::DEADLINE;
 use crate::name_server::{Fault, NameServer, ip, srv};
 
-/// The maximum duration of a look-up, whatever the server does.
-const LIMIT: Duration = Duration::from_millis(5_500);
+/// Stops the paused clock of a test until the result is dropped. Then no timeout expires, however late a server answers.
+fn stop_clock() -> mpsc::Sender<()> {
+    let (guard, dropped) = mpsc::channel();
+    // tokio does not advance a paused clock while a blocking task runs.
+    tokio::task::spawn_blocking(move || dropped.recv_timeout(DEADLINE));
+    guard
+}
 
 fn asking(server: SocketAddr) -> Resolver {
     Resolver::new(ResolverSettings::with_nameservers(vec![server]))
@@ -19,13 +27,14 @@ fn asking(server: SocketAddr) -> Resolver {
 
 async fn look_up(resolver: &Resolver, seed: &str) -> Result<Vec<String>, SeedError> {
     let seed = seed.parse().expect("a seed");
-    let found = tokio::time::timeout(LIMIT, resolver.contacts(&seed)).await.expect("in time")?;
+    let found = tokio::time::timeout(DEADLINE, resolver.contacts(&seed)).await.expect("in time")?;
     assert!(found.iter().all(|contact| contact.wanted_name.is_none()));
     Ok(found.iter().map(|contact| contact.addr.to_string()).collect())
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn host_resolves_to_both_families() {
+    let _stopped = stop_clock();
     let server = NameServer::start().await;
     let resolver = asking(server.addr());
     server.set("both.test.", ["10.0.0.1", "10.0.0.2", "fd00::1"].map(ip)).await;
@@ -36,8 +45,9 @@ async fn host_resolves_to_both_families() {
     assert_eq!(look_up(&resolver, "six.test:80").await.expect("found"), ["[fd00::1]:80"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn srv_targets_keep_order_and_ports() {
+    let _stopped = stop_clock();
     let server = NameServer::start().await;
     let resolver = asking(server.addr());
     server.set("a.test.", ["10.0.0.1", "fd00::1"].map(ip)).await;
@@ -76,16 +86,14 @@ async fn unresolved_srv_target_is_skipped() {
 }
 
 #[tokio::test]
-async fn silent_family_does_not_delay_other() {
+async fn silent_family_does_not_hide_other() {
     let server = NameServer::start().await;
     let resolver = asking(server.addr());
     server.set("x.test.", ["10.0.0.1", "fd00::1"].map(ip)).await;
     for (silent, found) in [(RecordType::AAAA, "10.0.0.1:4747"), (RecordType::A, "[fd00::1]:4747")]
     {
         server.fail("x.test.", silent, Some(Fault::Silence));
-        let start = Instant::now();
         assert_eq!(look_up(&resolver, "x.test").await.expect("found"), [found]);
-        assert!(start.elapsed() < Duration::from_secs(1), "{:?}", start.elapsed());
         server.fail("x.test.", silent, None);
     }
 }
@@ -153,7 +161,7 @@ async fn contacts_stay_in_use_after_failures() {
     let seed = DnsSeeds::new("x.test".parse().expect("a seed"), asking(server.addr()));
     let seeds = Seeds::new(vec![Box::new(seed)]);
     let resolve = async || {
-        let found = tokio::time::timeout(LIMIT, seeds.resolve_all()).await.expect("in time");
+        let found = tokio::time::timeout(DEADLINE, seeds.resolve_all()).await.expect("in time");
         let addrs: Vec<String> = found.iter().map(|contact| contact.addr.to_string()).collect();
         let status = seeds.status().remove(0);
         let in_use: Vec<String> = status.contacts.iter().map(ToString::to_string).collect();
@@ -203,14 +211,33 @@ async fn invalid_answers_give_no_contacts() {
     }
 }
 
-#[tokio::test]
-async fn second_server_replaces_silent_one() {
+#[tokio::test(start_paused = true)]
+async fn second_server_replaces_silent_one_after_300_ms() {
     let server = NameServer::start().await;
-    server.set("x.test.", [ip("10.0.0.1")]).await;
     let silent = UdpSocket::bind("127.0.0.1:0").await.expect("bound");
     let servers = vec![silent.local_addr().expect("bound"), server.addr()];
     let resolver = Resolver::new(ResolverSettings::with_nameservers(servers));
-    assert_eq!(look_up(&resolver, "x.test").await.expect("found"), ["10.0.0.1:4747"]);
+    server.set("x.test.", ["10.0.0.1", "fd00::1"].map(ip)).await;
+    let start = Instant::now();
+    let lookup = tokio::spawn(async move { look_up(&resolver, "x.test").await });
+    tokio::time::sleep(Duration::from_millis(300)).await;
+    let _stopped = stop_clock();
+    assert_eq!(
+        lookup.await.expect("no panic").expect("found"),
+        ["10.0.0.1:4747", "[fd00::1]:4747"]
+    );
+    assert_eq!(start.elapsed(), Duration::from_millis(300));
+}
+
+#[tokio::test(start_paused = true)]
+async fn lookup_at_silent_server_ends_within_five_seconds() {
+    let silent = UdpSocket::bind("127.0.0.1:0").await.expect("bound");
+    let resolver = asking(silent.local_addr().expect("bound"));
+    for seed in ["x.test", "_x._udp.test"] {
+        let start = Instant::now();
+        assert_eq!(look_up(&resolver, seed).await, Err(SeedError::Timeout));
+        assert!(start.elapsed() <= Duration::from_secs(5), "{seed}: {:?}", start.elapsed());
+    }
 }
 
 #[tokio::test]

@@ -6,3 +6,6 @@ mod cluster;
 mod lookup;
 mod name_server;
 mod sources;
+
+/// The deadline of every wait. It only ends a test that hangs.
+const DEADLINE: std::time::Duration = std::time::Duration::from_secs(120);

@@ -1,13 +1,14 @@
 //! Other seed sources, alone and together with sources that misbehave.
 
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chisme::seed::{
     ChannelSeeds, Contact, FileSeeds, Resolver, ResolverSettings, SeedError, SeedFuture,
     SeedOutcome, SeedSource, Seeds, StaticSeeds,
 };
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use crate::name_server::{NameServer, ip};
 
@@ -59,13 +60,13 @@ fn addr(text: &str) -> SocketAddr {
     text.parse().expect("an address")
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn failing_source_does_not_affect_others() {
     let good = StaticSeeds(vec![contact(addr("10.0.0.1:1"))]);
     let seeds = Seeds::new(vec![Box::new(Endless), Box::new(Broken), Box::new(good)]);
     let start = Instant::now();
     let found = seeds.resolve_all().await;
-    assert!(start.elapsed() < Duration::from_millis(5_500), "{:?}", start.elapsed());
+    assert_eq!(start.elapsed(), Duration::from_secs(5));
     assert_eq!(found, [contact(addr("10.0.0.1:1"))]);
     let status = seeds.status();
     assert_eq!(status[0].last, SeedOutcome::Failed(SeedError::Timeout));

@@ -1,7 +1,6 @@
 //! The addresses that a node binds, advertises and reaches.
 
 use std::net::{SocketAddr, UdpSocket};
-use std::time::Duration;
 
 use chisme::{ContactResult, Event, StartError};
 
@@ -93,7 +92,7 @@ async fn unreached_advertised_address_is_reported() {
             }
         }
     };
-    let reported = tokio::time::timeout(Duration::from_secs(20), reported).await;
+    let reported = tokio::time::timeout(SOON, reported).await;
     assert_eq!(reported.expect("a report"), advertised);
     assert_eq!(a.snapshot().live(), 2);
 }

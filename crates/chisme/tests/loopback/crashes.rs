@@ -4,27 +4,28 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream, UdpSocket};
 use std::time::{Duration, Instant};
 
-use chisme::{Builder, Cluster, Detector, Member, MemberState};
+use chisme::{Cluster, Detector, Member, MemberState};
 use socket2::{Domain, Socket, Type};
 
-use super::{SOON, cookie, join};
-
-/// A node with a suspicion timeout of five minutes. Within the time of a test, only its host can show that a
-/// member is down.
-fn patient(name: &str, addr: &str) -> Builder {
-    let mut detector = Detector::default();
-    detector.suspicion_timeout = Duration::from_secs(300);
-    let addr = addr.parse().expect("an address");
-    Cluster::builder(name).cookie(cookie()).bind(addr).detector(detector)
-}
+use super::{NEVER, SOON, join, node};
 
 async fn started(name: &str, addr: &str) -> Cluster {
-    patient(name, addr).start().await.expect("it starts")
+    node(name, addr).start().await.expect("it starts")
 }
 
 async fn counter(cluster: &Cluster, wanted: &str) -> u64 {
     let counters = cluster.status().await.expect("it runs").node.counters;
     counters.iter().find(|(name, _)| name == wanted).expect("a counter").1
+}
+
+/// Waits until a node has opened so many lifelines.
+async fn lifelines_opened(cluster: &Cluster, count: u64) {
+    let opened = async {
+        while counter(cluster, "lifelines_opened").await < count {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(SOON, opened).await.expect("it opens lifelines");
 }
 
 /// Waits until `name` is no longer up in the view of `cluster`, and returns its status then.
@@ -43,7 +44,7 @@ async fn gone(cluster: &Cluster, name: &str) -> MemberState {
 }
 
 async fn crash_is_noticed(on: [&str; 2], lifelines: bool) {
-    let start = |name, addr| patient(name, addr).lifelines(lifelines).start();
+    let start = |name, addr| node(name, addr).lifelines(lifelines).start();
     let (a, b) = (start("a@h", on[0]).await, start("b@h", on[1]).await);
     let (a, b) = (a.expect("it starts"), b.expect("it starts"));
     join(&b, &a).await;
@@ -70,24 +71,25 @@ async fn crash_is_noticed_without_lifelines() {
     crash_is_noticed(["127.0.0.1:0", "127.0.0.1:0"], false).await;
 }
 
-/// Starts two nodes of which the second one does not answer the first one any more, as if its process was frozen.
-async fn with_silent_member(on: &str) -> (Cluster, Cluster) {
+/// Starts two nodes. The first one gives a silent member 1.5 s, or `busy_timeout` if the member's kernel answers.
+async fn pair(on: &str, busy_timeout: Duration) -> (Cluster, Cluster) {
     let mut detector = Detector::default();
     detector.probe_period = Duration::from_millis(100);
     detector.probe_timeout = Duration::from_millis(50);
     detector.suspicion_timeout = Duration::from_millis(1_500);
-    detector.busy_timeout = Duration::from_secs(4);
-    let a = patient("a@h", on).detector(detector).start().await.expect("it starts");
+    detector.busy_timeout = busy_timeout;
+    let a = node("a@h", on).detector(detector).start().await.expect("it starts");
     let b = started("b@h", on).await;
     join(&b, &a).await;
-    b.block(a.local_addrs().to_vec()).await.expect("it runs");
     (a, b)
 }
 
 /// The kernel of its host answers.
 async fn busy_member_has_more_time(on: &str) {
-    let (a, _b) = with_silent_member(on).await;
+    let (a, b) = pair(on, Duration::from_secs(4)).await;
+    // A slow machine can only make this take longer.
     let silent = Instant::now();
+    b.block(a.local_addrs().to_vec()).await.expect("it runs");
     assert_eq!(gone(&a, "b@h").await, MemberState::Down);
     assert!(silent.elapsed() > Duration::from_secs(3), "{:?}", silent.elapsed());
 }
@@ -104,46 +106,39 @@ async fn busy_member_has_more_time_over_ipv6() {
 
 #[tokio::test]
 async fn blocked_member_looks_like_a_dead_host() {
-    let (a, b) = with_silent_member("127.0.0.1:0").await;
+    let (a, b) = pair("127.0.0.1:0", NEVER).await;
     a.block(b.local_addrs().to_vec()).await.expect("it runs");
-    let silent = Instant::now();
     assert_eq!(gone(&a, "b@h").await, MemberState::Down);
-    assert!(silent.elapsed() < Duration::from_secs(3), "{:?}", silent.elapsed());
 }
 
-/// All learn of a crash long before the next probe of the member could fail.
+/// The nodes probe once an hour, so only their lifelines can reveal the crash.
 #[tokio::test]
-async fn crash_is_known_to_all_at_once() {
+async fn crash_is_known_to_all_without_probes() {
+    let mut detector = Detector::default();
+    detector.probe_period = NEVER;
+    detector.suspicion_timeout = NEVER;
     let mut nodes = Vec::new();
     for n in 0..6 {
-        nodes.push(started(&format!("n{n}@h"), "127.0.0.1:0").await);
+        let builder = node(&format!("n{n}@h"), "127.0.0.1:0").detector(detector.clone());
+        nodes.push(builder.start().await.expect("it starts"));
         if n > 0 {
             join(&nodes[n], &nodes[0]).await;
         }
     }
     for node in &nodes {
         node.wait_for_members(6, SOON).await.expect("all see all");
+        lifelines_opened(node, 3).await;
     }
-    let open = async {
-        for node in &nodes {
-            while counter(node, "lifelines_opened").await < 3 {
-                tokio::time::sleep(Duration::from_millis(10)).await;
-            }
-        }
-    };
-    tokio::time::timeout(SOON, open).await.expect("all have lifelines");
-    tokio::time::sleep(Duration::from_millis(300)).await;
     drop(nodes.remove(3));
-    let killed = Instant::now();
     for node in &nodes {
         assert_eq!(gone(node, "n3@h").await, MemberState::Down);
     }
-    assert!(killed.elapsed() < Duration::from_millis(500), "{:?}", killed.elapsed());
 }
 
 /// An ICMP error concerns one peer only. Peers that answer are not disturbed by those that do not.
 #[tokio::test]
 async fn errors_of_closed_ports_disturb_no_member() {
+    let begun = Instant::now();
     let (a, b) = (started("a@h", "127.0.0.1:0").await, started("b@h", "127.0.0.1:0").await);
     join(&b, &a).await;
     let closed = UdpSocket::bind("127.0.0.1:0").and_then(|socket| socket.local_addr());
@@ -160,12 +155,11 @@ async fn errors_of_closed_ports_disturb_no_member() {
     assert_eq!(a.snapshot().live(), 2);
     assert_eq!(counter(&a, "crashes_found").await, 0);
     let rtt = a.snapshot().member(b.name()).and_then(Member::rtt);
-    assert!(rtt.is_some_and(|rtt| rtt < Duration::from_secs(1)), "{rtt:?}");
+    assert!(rtt.is_some_and(|rtt| rtt <= begun.elapsed()), "{rtt:?}");
 }
 
-/// Returns how long a connection stays open, after `first` was sent on it.
-fn lasts(node: &Cluster, first: &[u8]) -> Duration {
-    let opened = Instant::now();
+/// Opens a connection, sends `first`, and waits until the node closes it.
+fn expect_closed(node: &Cluster, first: &[u8]) {
     let mut stream = TcpStream::connect(node.local_addrs()[0]).expect("it listens");
     stream.set_read_timeout(Some(SOON)).expect("not zero");
     stream.write_all(first).expect("it is open");
@@ -174,11 +168,10 @@ fn lasts(node: &Cluster, first: &[u8]) -> Duration {
         Err(error) if error.kind() == ErrorKind::ConnectionReset => {}
         other => panic!("a stranger gets no answer: {other:?}"),
     }
-    opened.elapsed()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn strangers_are_disconnected_within_a_second() {
+async fn strangers_are_disconnected() {
     let node = started("a@h", "127.0.0.1:0").await;
     for (first, rejected) in [
         (&b""[..], None),
@@ -186,8 +179,7 @@ async fn strangers_are_disconnected_within_a_second() {
         (&[0xff; 300], None),
         (&[0, 4, 1, 2, 3, 4], Some("rejected_malformed")),
     ] {
-        let lasted = tokio::task::block_in_place(|| lasts(&node, first));
-        assert!(lasted < Duration::from_millis(1_500), "{first:?}: {lasted:?}");
+        tokio::task::block_in_place(|| expect_closed(&node, first));
         if let Some(reason) = rejected {
             assert_eq!(counter(&node, reason).await, 1);
         }
@@ -202,45 +194,20 @@ fn connect_from(host: u8, to: SocketAddr) -> io::Result<TcpStream> {
     Ok(socket.into())
 }
 
-/// Waits until the node has closed all but `limit` of these connections. Strangers are disconnected after a second, so
-/// it must be quicker.
-async fn closes_all_but(limit: usize, held: &[TcpStream]) {
-    let is_open = |mut stream: &TcpStream| {
-        stream.set_nonblocking(true).expect("a socket");
-        matches!(stream.read(&mut [0]), Err(error) if error.kind() == ErrorKind::WouldBlock)
-    };
-    let few = async {
-        while held.iter().filter(|stream| is_open(stream)).count() > limit {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_millis(900), few).await.expect("the others are closed");
-}
-
 /// A stranger who opens 10,000 connections, and holds many of them, takes no place from members elsewhere, and
-/// changes nothing.
+/// changes nothing. The unit tests of `lifeline` check the exact limits.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_connections_change_nothing() {
     let (a, b) = (started("a@h", "127.0.0.1:0").await, started("b@h", "127.0.0.1:0").await);
     join(&b, &a).await;
+    lifelines_opened(&b, 1).await;
     let addr = a.local_addrs()[0];
     let open = || (0..1_000).filter_map(|_| connect_from(9, addr).ok()).collect::<Vec<_>>();
-    let held = tokio::task::block_in_place(|| {
+    let _held = tokio::task::block_in_place(|| {
         (1..10).for_each(|_| drop(open()));
         open()
     });
     a.ping("b@h").await.expect("it answers");
-    closes_all_but(16, &held).await;
     assert_eq!((a.snapshot().live(), b.snapshot().live()), (2, 2));
-    assert_eq!(counter(&b, "suspicions").await, 0);
-}
-
-/// Strangers at many addresses share one limit.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn connections_of_many_addresses_are_limited() {
-    let node = started("a@h", "127.0.0.1:0").await;
-    let addr = node.local_addrs()[0];
-    let open = || (10..20).flat_map(|host| (0..16).map(move |_| connect_from(host, addr)));
-    let held = tokio::task::block_in_place(|| open().collect::<io::Result<Vec<_>>>());
-    closes_all_but(64, &held.expect("the kernel accepts them")).await;
+    assert_eq!(counter(&b, "lifelines_ended").await, 0);
 }

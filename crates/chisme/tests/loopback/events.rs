@@ -5,8 +5,14 @@ use tokio::time::timeout;
 
 use super::{SOON, join, started};
 
+/// Returns the next event. Skips suspicions, which a busy machine can cause at any time.
 async fn next(events: &mut Events) -> Event {
-    timeout(SOON, events.next()).await.expect("in time").expect("the node runs")
+    loop {
+        let event = timeout(SOON, events.next()).await.expect("in time").expect("the node runs");
+        if !matches!(event, Event::Suspect(_) | Event::Busy(_) | Event::Recovered(_)) {
+            return event;
+        }
+    }
 }
 
 #[tokio::test]
@@ -34,15 +40,8 @@ async fn snapshot_changes_before_the_event() {
     for round in 0..10 {
         let b = started("b@h").await;
         join(&b, &a).await;
-        loop {
-            match next(&mut events).await {
-                Event::Up(m) => {
-                    assert!(a.snapshot().member(&m.name).is_some(), "round {round}");
-                    break;
-                }
-                other => assert!(matches!(other, Event::Suspect(_)), "{other:?}"),
-            }
-        }
+        let Event::Up(m) = next(&mut events).await else { panic!("not an Up") };
+        assert!(a.snapshot().member(&m.name).is_some(), "round {round}");
         b.leave().await;
         let Event::Left(m) = next(&mut events).await else { panic!("not a Left") };
         let snapshot = a.snapshot();

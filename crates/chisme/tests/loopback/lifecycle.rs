@@ -1,11 +1,11 @@
 //! Starting, joining, leaving, and being dropped.
 
 use std::net::UdpSocket;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use chisme::{Cluster, ContactResult, Cookie, MemberState, PingError, StartError, WaitError};
 
-use super::{SOON, cookie, join, node, not_joined, started};
+use super::{SOON, cookie, impatient, join, node, not_joined, started};
 
 #[tokio::test]
 async fn wrong_settings_fail_before_start() {
@@ -111,10 +111,13 @@ async fn dropped_handle_closes_socket() {
 async fn blocked_runtime_does_not_stop_the_node() {
     let (a, b) = (started("a@h").await, started("b@h").await);
     join(&b, &a).await;
-    let probes = async || a.status().await.expect("it runs").node.counters.probes_sent;
-    let before = probes().await;
-    std::thread::sleep(Duration::from_secs(4));
-    assert!(probes().await >= before + 3, "it goes on once a second");
+    // Nothing awaits from here on, so only a node on another thread can detect the crash.
+    drop(b);
+    let end = Instant::now() + SOON;
+    while a.snapshot().live() > 1 {
+        assert!(Instant::now() < end, "the node does not run");
+        std::thread::sleep(Duration::from_millis(10));
+    }
 }
 
 /// Public report: the port was still in use after the end (s2n-quic#1885).
@@ -133,15 +136,16 @@ async fn port_is_free_when_leave_returns() {
 async fn ping_measures_members_only() {
     let (a, b) = (started("a@h").await, started("b@h").await);
     join(&b, &a).await;
+    let before = Instant::now();
     let rtt = a.ping("b@h").await.expect("it answers");
-    assert!(rtt > Duration::ZERO && rtt < Duration::from_secs(1), "{rtt:?}");
+    assert!(rtt > Duration::ZERO && rtt <= before.elapsed(), "{rtt:?}");
     assert!(matches!(a.ping("x@h").await, Err(PingError::NoAnswer(_))));
     assert!(matches!(a.ping("x").await, Err(PingError::Name(_))));
 }
 
 #[tokio::test]
 async fn blocked_peers_go_down_and_recover() {
-    let (a, b) = (started("a@h").await, started("b@h").await);
+    let (a, b) = (impatient("a@h").await, impatient("b@h").await);
     join(&b, &a).await;
     a.block(b.local_addrs().to_vec()).await.expect("it runs");
     let alone = async |cluster: &Cluster| {

@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use chisme::{Builder, Cluster, ConnectError, ContactResult, Cookie, Detector};
 
-/// The timeout of each step. It is generous, so that a busy machine does not fail a test.
-pub(crate) const SOON: Duration = Duration::from_secs(20);
+/// The deadline of every wait. It only ends a test that hangs.
+pub(crate) const SOON: Duration = Duration::from_secs(120);
 
 /// Returns a cookie of 64 hexadecimal digits. Such a cookie is used as the key itself, without
 /// stretching.
@@ -22,16 +22,27 @@ pub(crate) fn cookie() -> Cookie {
     Cookie::new(&"5a".repeat(32)).expect("64 digits are a cookie")
 }
 
-/// Returns the builder of a node that is bound to `addr` and detects failures within a second.
+/// A timeout that does not expire within a test.
+pub(crate) const NEVER: Duration = Duration::from_secs(3_600);
+
+/// Returns the builder of a node that is bound to `addr`. Its suspicions do not expire, so a busy machine cannot make it report a
+/// running member down. It still detects a crash, because the member's host refuses Pings.
 pub(crate) fn node(name: &str, addr: &str) -> Builder {
+    let mut detector = Detector::default();
+    detector.suspicion_timeout = NEVER;
+    let addr: SocketAddr = addr.parse().expect("an address");
+    Cluster::builder(name).cookie(cookie()).bind(addr).detector(detector)
+}
+
+/// Starts a node that reports a silent member down within a second. On a busy machine, that can be any member.
+pub(crate) async fn impatient(name: &str) -> Cluster {
     let mut detector = Detector::default();
     detector.probe_period = Duration::from_millis(100);
     detector.probe_timeout = Duration::from_millis(50);
     detector.suspicion_timeout = Duration::from_millis(600);
     // This host lives on when a member does not answer any more.
     detector.busy_timeout = Duration::ZERO;
-    let addr: SocketAddr = addr.parse().expect("an address");
-    Cluster::builder(name).cookie(cookie()).bind(addr).detector(detector)
+    node(name, "127.0.0.1:0").detector(detector).start().await.expect("it starts")
 }
 
 /// Starts a node on a free port of 127.0.0.1.
@@ -57,4 +68,15 @@ pub(crate) async fn join(from: &Cluster, to: &Cluster) {
     assert!(report.joined(), "{report:?}");
     from.wait_for_members(2, SOON).await.expect("it sees the other");
     to.wait_for_members(2, SOON).await.expect("the other sees it");
+}
+
+/// Waits until `holds` returns true for `cluster`. It is called after each event.
+pub(crate) async fn until(cluster: &Cluster, holds: impl Fn(&Cluster) -> bool) {
+    let mut events = cluster.events();
+    let seen = async {
+        while !holds(cluster) {
+            events.next().await.expect("the node runs");
+        }
+    };
+    tokio::time::timeout(SOON, seen).await.expect("in time");
 }

@@ -1,12 +1,19 @@
 //! What a node tells its service about its own connection.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use super::{SOON, join, started};
+use chisme::{Cluster, Detector};
+
+use super::{SOON, join, node, started, until};
+
+/// Starts a node with the default suspicion timeout, which also decides how long an answer of a member counts.
+async fn with_default_timeouts(name: &str) -> Cluster {
+    node(name, "127.0.0.1:0").detector(Detector::default()).start().await.expect("it starts")
+}
 
 #[tokio::test]
 async fn majority_follows_members_that_answer() {
-    let (a, b) = (started("a@h").await, started("b@h").await);
+    let (a, b) = (with_default_timeouts("a@h").await, started("b@h").await);
     let mut majority = a.majority_of(3).await.expect("it runs");
     assert!(!majority.holds(), "it is alone");
     join(&b, &a).await;
@@ -40,17 +47,20 @@ async fn refused_or_stopped_node_is_never_ready() {
 
 #[tokio::test]
 async fn health_counts_members_and_remembers_contact() {
-    let (a, b) = (started("a@h").await, started("b@h").await);
+    let (a, b) = (with_default_timeouts("a@h").await, started("b@h").await);
     let alone = a.health();
     assert_eq!((alone.alive, alone.has_joined, alone.last_heard), (1, false, None));
+    let before = Instant::now();
     join(&b, &a).await;
     b.wait_for_members(2, SOON).await.expect("they have met");
     let health = a.health();
     assert_eq!((health.alive, health.has_joined, health.is_cut_off), (2, true, false));
-    assert!(health.last_heard.is_some_and(|since| since < Duration::from_secs(5)));
+    assert!(health.last_heard.is_some_and(|since| since <= before.elapsed()));
     // The process of the other node ends. The node knows that, so it is not cut off.
     drop(b);
-    tokio::time::sleep(Duration::from_secs(1)).await;
+    until(&a, |a| a.snapshot().live() == 1).await;
+    // Longer than the silence after which a node that misses a member is cut off.
+    tokio::time::sleep(Duration::from_secs(4)).await;
     let health = a.health();
     assert_eq!((health.alive, health.down, health.is_cut_off), (1, 1, false));
 }

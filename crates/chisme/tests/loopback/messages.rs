@@ -3,7 +3,7 @@
 use chisme::{Cluster, Messages, PublishError, Received};
 use tokio::time::timeout;
 
-use super::{SOON, join, started};
+use super::{SOON, impatient, join, started};
 
 /// Returns the sender and the text of the next message.
 async fn next(messages: &mut Messages) -> (String, String) {
@@ -83,8 +83,8 @@ async fn long_message_is_refused() {
 
 #[tokio::test]
 async fn member_that_was_cut_off_catches_up() {
-    let (a, b) = pair().await;
-    let c = started("c@h").await;
+    let (a, b, c) = (impatient("a@h").await, impatient("b@h").await, impatient("c@h").await);
+    join(&b, &a).await;
     c.connect(&a.local_addrs()[0].to_string()).await.expect("an address");
     for node in [&a, &b, &c] {
         node.wait_for_members(3, SOON).await.expect("all see each other");

@@ -5,18 +5,7 @@ use std::time::Duration;
 use chisme::{ChangeError, Cluster, Event, RecordError, Service, ServiceStatus};
 use tokio::time::timeout;
 
-use super::{SOON, join, node, started};
-
-/// Waits until `holds` returns true for `cluster`.
-async fn until(cluster: &Cluster, holds: impl Fn(&Cluster) -> bool) {
-    let mut events = cluster.events();
-    let seen = async {
-        while !holds(cluster) {
-            events.next().await.expect("the node runs");
-        }
-    };
-    timeout(SOON, seen).await.expect("in time");
-}
+use super::{SOON, join, node, started, until};
 
 fn nodes(cluster: &Cluster, service: &str) -> Vec<String> {
     cluster.instances(service).iter().map(|instance| instance.member.name.to_string()).collect()
