@@ -37,7 +37,9 @@ fn running_node_follows_address_of_its_host() {
     }
     cluster.expect_complete(secs(10));
     let quiet = cluster[1].mark();
-    whenever_until("the members stay up", secs(8), || cluster[1].since(quiet).is_empty());
+    whenever_until("the members stay up", secs(8), || {
+        cluster[1].since_without_suspicions(quiet).is_empty()
+    });
 }
 
 #[test]

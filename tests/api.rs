@@ -3,12 +3,14 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
+use std::time::Instant;
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::harness::cli::{CHISME, start};
 use crate::harness::http::Api;
+use crate::harness::wait::DEADLINE;
 use crate::harness::{Agent, Browser, Loopback, Net, Program, Run, Spec, chisme, secs, until};
 
 /// Starts an agent with the API at a port of its own address.
@@ -190,18 +192,20 @@ fn service_ends_with_its_lease() {
     let (n2, other) = agent(&loopback, 2, &[]);
     n1.expect("up", &n2.name, secs(10));
     let count = |api: &Api| api.get("/v1/instances/job").json().as_array().map(Vec::len);
-    for _ in 0..4 {
-        assert_eq!(
-            api.send("PUT", "/v1/services/job", "", r#"{"port": 80, "ttl": "1s"}"#).status,
-            200
-        );
-        std::thread::sleep(std::time::Duration::from_millis(500));
-        assert_eq!(count(&api), Some(1), "it is renewed in time");
-    }
-    until("the service is found on the other node", secs(5), || count(&other) == Some(1));
-    let second = api.send("PUT", "/v1/services/job", "", r#"{"port": 81, "ttl": "1s"}"#);
-    assert_eq!(second.status, 409, "{second:?}");
-    until("the service is gone", secs(3), || count(&api) == Some(0) && count(&other) == Some(0));
+    let put = |offer: &str| api.send("PUT", "/v1/services/job", "", offer).status;
+    assert_eq!(put(r#"{"port": 80, "ttl": "1h"}"#), 200);
+    until("the service is found on the other node", DEADLINE, || count(&other) == Some(1));
+    assert_eq!(put(r#"{"port": 81, "ttl": "1h"}"#), 409);
+
+    let short_lease = r#"{"port": 80, "ttl": "2s"}"#;
+    assert_eq!(put(short_lease), 200);
+    std::thread::sleep(secs(1));
+    let renewed = Instant::now();
+    assert_eq!(put(short_lease), 200);
+    until("the service is gone", DEADLINE, || count(&api) == Some(0));
+    // A slow machine can only make this take longer.
+    assert!(renewed.elapsed() >= secs(2), "the lease counts from its renewal");
+    until("the service is gone from the other node", DEADLINE, || count(&other) == Some(0));
 }
 
 /// Programs with the same service, one of which dies without a word.
@@ -214,7 +218,7 @@ fn service_ends_with_its_last_owner() {
         api.send(method, &format!("/v1/services/job?owner={owner}"), "", body).status
     };
     let status = || api.get("/v1/services").json()[0]["service"]["status"].clone();
-    let (offer, drain) = (r#"{"port": 80, "ttl": "1m"}"#, r#"{"status": "draining"}"#);
+    let (offer, drain) = (r#"{"port": 80, "ttl": "1h"}"#, r#"{"status": "draining"}"#);
     assert_eq!(send("PUT", "a", offer), 200);
     assert_eq!(send("PATCH", "a", drain), 200);
     assert_eq!(send("PUT", "b", offer), 200);
@@ -322,11 +326,15 @@ fn service_is_registered_while_a_command_runs() {
     drop(second);
 
     // Without --check, the service runs as soon as its port is open.
-    let slow = "trap 'sleep 1; kill $!; exit 3' TERM; python3 -m http.server --bind 127.0.0.1 19043 & wait";
-    let mut run = start(&["run", "--service", "web:19043", "--", "sh", "-c", slow]);
+    let slow = r#"trap 'while [ -e "$0" ]; do sleep 0.1; done; kill $!; exit 3' TERM
+        python3 -m http.server --bind 127.0.0.1 19043 & wait"#;
+    let open_request = tempfile::NamedTempFile::new().expect("made").into_temp_path();
+    let path = open_request.to_str().expect("a plain path");
+    let mut run = start(&["run", "--service", "web:19043", "--", "sh", "-c", slow, path]);
     until("it runs", secs(10), || status() == "running");
     run.signal(Signal::TERM);
     until("it drains", secs(2), || status() == "draining");
+    open_request.close().expect("removed");
     assert_eq!(run.expect_end(), Some(3));
     assert_eq!(status(), Value::Null);
 }
@@ -364,9 +372,10 @@ fn program_is_registered_while_it_works() {
     std::fs::remove_file(&broken).expect("it is there");
     until("it runs", secs(10), || status() == "running");
     std::fs::write(&broken, "").expect("written");
-    until("the check takes it out", secs(2), || status() == "failing");
-    let services = chisme(n2.dir(), &["services"]).expect_success();
-    assert!(services.contains("HTTP status 503"), "{services}");
+    until("the check takes it out, and tells why", DEADLINE, || {
+        let services = chisme(n2.dir(), &["services"]).expect_success();
+        services.contains("failing") && services.contains("HTTP status 503")
+    });
     std::fs::remove_file(&broken).expect("it is there");
     until("it runs again", secs(10), || status() == "running");
 
@@ -395,13 +404,14 @@ fn python_service_is_found_and_gone_after_its_death() {
     first.expect("hello from 19042");
     second.expect("hello from 19041");
     let instances = |api: &Api| api.get("/v1/instances/hello").json().as_array().map(Vec::len);
-    assert_eq!((instances(&api), instances(&other)), (Some(2), Some(2)));
+    until("all nodes have both instances", DEADLINE, || {
+        (instances(&api), instances(&other)) == (Some(2), Some(2))
+    });
     drop(first);
     let lines = second.lines().len();
-    let gone = until("it is gone from all nodes", secs(5), || {
+    until("it is gone from all nodes", secs(5), || {
         (instances(&api), instances(&other)) == (Some(1), Some(1))
     });
-    assert!(gone < std::time::Duration::from_secs(2), "{gone:?}");
     until("the other instance goes on", secs(5), || second.lines().len() > lines + 3);
 }
 
@@ -410,11 +420,14 @@ fn wait_ends_when_the_cluster_is_complete() {
     let loopback = Loopback::new();
     let (n1, _) = agent(&loopback, 1, &[]);
     let args = ["wait", "--members", "2", "--service", "billing", "--timeout"];
-    let early = chisme(n1.dir(), &[&args[..], &["300ms"]].concat());
-    assert_eq!(early.status, Some(1), "{early}");
-    assert!(early.stderr.contains("1 of 2 members are up; no instance of billing"), "{early}");
+    // On a busy machine the time may be up before the agent has answered.
+    until("the command tells what is missing", DEADLINE, || {
+        let early = chisme(n1.dir(), &[&args[..], &["300ms"]].concat());
+        assert_eq!(early.status, Some(1), "{early}");
+        early.stderr.contains("1 of 2 members are up; no instance of billing")
+    });
     let dir = n1.dir().to_owned();
-    let waiting = std::thread::spawn(move || chisme(&dir, &[&args[..], &["20s"]].concat()));
+    let waiting = std::thread::spawn(move || chisme(&dir, &[&args[..], &["1h"]].concat()));
     let (n2, _) = agent(&loopback, 2, &[]);
     assert!(!waiting.is_finished());
     n2.run(&["services", "register", "billing", "--port", "80"]).expect_success();

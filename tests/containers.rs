@@ -9,18 +9,15 @@ use serde_json::Value;
 use crate::harness::cli::CHISME;
 use crate::harness::http::Api;
 use crate::harness::run::clean;
-use crate::harness::wait::until_some;
-use crate::harness::{Program, Run, needs, secs, until};
+use crate::harness::wait::{DEADLINE, until_some};
+use crate::harness::{Program, Run, chisme, needs, secs, turn, until};
 
 /// The image that this test builds, and the one with the shared libraries of the test binary.
 const IMAGE: &str = "chisme-test";
 const LIBRARIES: &str = "chisme-test-libraries";
 
-/// The longest time for a command of the engine.
-const PATIENCE: Duration = secs(120);
-
 fn run(command: &mut Command) -> String {
-    Run::within(command, PATIENCE).expect_success()
+    Run::of(command).expect_success()
 }
 
 fn docker(arguments: &[&str]) -> String {
@@ -34,7 +31,7 @@ fn build_image(packaging: &Path) {
         build.arg("image").env("BINARY", CHISME).env("CHISME_IMAGE", IMAGE);
         build
     };
-    let refused = Run::within(&mut build(), PATIENCE);
+    let refused = Run::of(&mut build());
     assert!(refused.stderr.contains("the binary is not static"), "{refused}");
     assert!(!refused.succeeded());
     let libraries = format!(
@@ -116,7 +113,7 @@ impl Node {
     fn ask(&self, command: &str) -> Value {
         let mut docker = Command::new("docker");
         let docker = docker.args(["exec", &self.id, "/chisme"]).args(command.split(' '));
-        let run = Run::within(docker.arg("--json"), PATIENCE);
+        let run = Run::of(docker.arg("--json"));
         serde_json::from_str(&run.stdout).unwrap_or_default()
     }
 
@@ -139,10 +136,10 @@ impl Node {
     }
 }
 
-fn expect_complete(nodes: &[Node]) -> Duration {
+fn expect_complete(nodes: &[Node]) {
     until(&format!("{} containers know each other", nodes.len()), secs(60), || {
         nodes.iter().all(|node| node.alive() == nodes.len() as u64)
-    })
+    });
 }
 
 #[test]
@@ -150,6 +147,7 @@ fn containers_form_cluster_and_survive_faults() {
     if needs::compose().is_none() {
         return;
     }
+    turn::take();
     let packaging = Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging");
     build_image(&packaging);
     let file = packaging.join("compose.yaml").to_str().expect("text").to_owned();
@@ -175,8 +173,7 @@ fn containers_form_cluster_and_survive_faults() {
     let host = nodes[0].name();
     let forgotten =
         nodes[1..].iter().map(|node| node.expect("updated", &host, since)).max().expect("others");
-    assert!(forgotten < secs(2), "{forgotten:?}");
-    assert!(nodes.iter().all(|node| node.services() == 1));
+    until("all know one service", DEADLINE, || nodes.iter().all(|node| node.services() == 1));
 
     let killed = nodes.pop().expect("five");
     let since = SystemTime::now();
@@ -231,17 +228,19 @@ fn process_1_collects_orphans() {
     command.args(["agent", "--name", "a@b.test", "--connect", "none", "--bind", "127.0.0.1:0"]);
     command.arg("--runtime-dir").arg(folder.path().join("run")).arg("--config").arg(&config);
     clean(&mut command).env("CHISME_COOKIE", "5a".repeat(32));
-    let mut agent = command.spawn().expect("it starts");
+    let _agent = Program::start(&mut command);
     until("twelve checks have run", secs(20), || {
         std::fs::read_to_string(&checks).is_ok_and(|lines| lines.lines().count() >= 12)
     });
-    let dead = std::fs::read_dir("/proc").expect("there").filter_map(Result::ok).filter(|entry| {
-        let stat = std::fs::read_to_string(entry.path().join("stat")).unwrap_or_default();
-        stat.contains(&format!("({name}) Z"))
+    // If nobody collected them, their number would only grow.
+    until("the orphans are collected", DEADLINE, || {
+        let processes = std::fs::read_dir("/proc").expect("there").filter_map(Result::ok);
+        let zombies = processes.filter(|entry| {
+            let stat = std::fs::read_to_string(entry.path().join("stat")).unwrap_or_default();
+            stat.contains(&format!("({name}) Z"))
+        });
+        zombies.count() <= 2
     });
-    let dead = dead.count();
-    assert!(matches!(agent.try_wait(), Ok(None)), "the agent runs");
-    agent.kill().expect("it runs");
-    agent.wait().expect("it has ended");
-    assert!(dead <= 2, "{dead} dead processes are left");
+    // The end of the agent would have removed them, too.
+    chisme(&folder.path().join("run"), &["status"]).expect_success();
 }

@@ -14,7 +14,7 @@ use crate::harness::{Run, secs, until};
 #[test]
 fn demo_succeeds_within_90_seconds() {
     let mut command = Command::new(CHISME);
-    let run = Run::within(clean(&mut command).arg("demo"), secs(90));
+    let run = Run::of(clean(&mut command).arg("demo"));
     assert!(run.succeeded(), "{run}");
     for word in ["SIGKILL", "down", "up"] {
         assert!(run.stdout.contains(word), "{word} is missing: {run}");

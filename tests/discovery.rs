@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::harness::http::{Answer, Api};
+use crate::harness::wait::until_some;
 use crate::harness::{Agent, Loopback, Program, Spec, needs, secs, until};
 
 /// Starts agents with the API at port 4780 of their addresses. Each registers its API as the service `agent`.
@@ -96,15 +97,14 @@ fn follow_agents(program: &Path, way: &str, arguments: &[&str]) -> Value {
     let expect = |last: u8| {
         let wanted: BTreeSet<_> =
             (1..=last).map(|number| format!("{}:4780", loopback.ip(number))).collect();
-        until(&format!("{wanted:?} are scraped"), secs(30), || {
-            targets(&program).into_keys().collect::<BTreeSet<_>>() == wanted
+        until_some(&format!("{wanted:?} are scraped"), secs(30), || {
+            let targets = targets(&program);
+            targets.keys().eq(&wanted).then_some(targets)
         })
     };
-    let found = expect(5);
-    let labels = targets(&program).remove(&format!("{}:4780", loopback.ip(2)));
+    let labels = expect(5).remove(&format!("{}:4780", loopback.ip(2)));
     agents[4].crash();
-    let dropped = expect(4);
-    println!("{way}: five agents after {found:?}, and four {dropped:?} after a crash");
+    expect(4);
     labels.expect("it is scraped")
 }
 

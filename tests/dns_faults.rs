@@ -4,6 +4,7 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use crate::harness::cluster::NAME;
+use crate::harness::wait::DEADLINE;
 use crate::harness::{Cluster, Dns, Net, secs, until, whenever_until};
 
 #[test]
@@ -36,6 +37,7 @@ fn nodes_join_when_dns_name_appears() {
     }
     let warnings =
         |log: &str| log.lines().filter(|line| line.contains(NAME) && line.contains("WARN")).count();
+    until("it is a warning", DEADLINE, || warnings(&agents[0].log()) > 0);
     whenever_until("it is a warning, once", secs(5), || warnings(&agents[0].log()) == 1);
     Cluster::publish(&net, &dns, &[1, 2]);
     Cluster::of(agents).expect_complete(secs(30));

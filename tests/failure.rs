@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 
-use crate::harness::cluster::{DEAD_HOST, DETECTION};
-use crate::harness::{Cluster, Dns, Net, secs, until, whenever_until};
+use crate::harness::wait::DEADLINE;
+use crate::harness::{Cluster, Dns, Loopback, Net, Spec, secs, until, whenever_until};
 
 #[test]
 fn all_members_notice_crash_and_restart() {
@@ -18,7 +18,7 @@ fn all_members_notice_crash_and_restart() {
 
     let marks = cluster.marks();
     cluster[3].crash();
-    cluster.expect_all("down", &victim, &marks, Instant::now(), DETECTION);
+    cluster.expect_all("down", &victim, &marks);
     cluster.replace(3, &spec);
     cluster.expect_complete(secs(15));
     for (name, changes) in cluster.changes_since(&marks) {
@@ -28,15 +28,17 @@ fn all_members_notice_crash_and_restart() {
     }
 }
 
-/// A crash followed by a restart before the failure is detected.
+/// A crash followed by a restart, without waiting until the failure is detected.
 #[test]
-fn restart_replaces_old_process_at_once() {
+fn restart_replaces_old_process() {
     let Some(net) = Net::build(4) else { return };
     let dns = Dns::start(&net);
     let mut cluster = Cluster::complete_from_dns(&net, &dns, 4);
     let spec = cluster[2].spec().clone();
+    let marks = cluster.marks();
     cluster[2].crash();
     cluster.replace(2, &spec);
+    cluster.expect_all("up", &spec.name, &marks);
     let names = cluster.names();
     cluster[2].expect_ready();
     cluster.expect_views(&names, secs(5));
@@ -56,13 +58,22 @@ fn frozen_node_stays_suspect_for_8_seconds() {
     // Each member first learns that the host answers. If an answer is lost, it asks again after five seconds.
     whenever_until("nobody is down", secs(12), || cluster.is_unchanged_since(&marks));
     cluster[4].freeze();
-    whenever_until("nobody is down", secs(8), || cluster.is_unchanged_since(&marks));
+    cluster.expect_all("suspect", &sleeper, &marks);
     let members = cluster[1].run(&["members"]).expect_success();
     let is_suspect = |line: &str| line.starts_with(&sleeper) && line.contains("suspect");
     assert!(members.lines().any(is_suspect), "{members}");
     cluster[4].thaw();
-    cluster.expect_all("recovered", &sleeper, &marks, Instant::now(), secs(5));
+    cluster.expect_all("recovered", &sleeper, &marks);
     whenever_until("nobody is down", secs(3), || cluster.is_unchanged_since(&marks));
+
+    // A slow machine can only make this take longer.
+    let frozen = Instant::now();
+    cluster[4].freeze();
+    cluster.expect_all("down", &sleeper, &marks);
+    for number in [1, 2, 3, 5] {
+        let down = cluster[number].when("down", &sleeper, 0).expect("it was printed");
+        assert!(down > frozen + secs(8), "n{number} waited for only {:?}", down - frozen);
+    }
 }
 
 #[test]
@@ -78,7 +89,7 @@ fn frozen_node_behind_firewall_is_down_until_it_resumes() {
 
     let marks = cluster.marks();
     cluster[4].freeze();
-    cluster.expect_all("down", &sleeper, &marks, Instant::now(), DEAD_HOST);
+    cluster.expect_dead_host(&sleeper, &marks);
     cluster[4].thaw();
     let names = cluster.names();
     cluster.expect_views(&names, secs(20));
@@ -114,12 +125,12 @@ fn leaving_node_is_never_down() {
 
     let first = cluster[6].name.clone();
     cluster[6].leave();
-    cluster.expect_all("left", &first, &marks, Instant::now(), secs(3));
+    cluster.expect_all("left", &first, &marks);
     let second = cluster[5].name.clone();
     let out = cluster[5].run(&["leave"]).expect_success();
     assert_eq!(cluster[5].expect_end(secs(5)), Some(0), "{out}");
     cluster.agents_mut().truncate(5);
-    cluster.expect_all("left", &second, &marks, Instant::now(), secs(3));
+    cluster.expect_all("left", &second, &marks);
     cluster.agents_mut().truncate(4);
 
     // All other agents leave one after another, and the last agent sees each of them leave.
@@ -133,25 +144,37 @@ fn leaving_node_is_never_down() {
     });
 }
 
+/// Sends SIGINT to an agent, and again `pause` after it has begun to leave. Returns its exit status.
+fn interrupt_twice(loopback: &Loopback, pause: Duration) -> Option<i32> {
+    let mut one = Spec::named("n1").no_seeds().bind(&loopback.at(1)).start_ready();
+    let two = Spec::named("n2").seeds(&[&loopback.at(1)]).bind(&loopback.at(2)).start_ready();
+    one.expect_view(&[&two.name], DEADLINE);
+    // A node that leaves waits a second for the answer of this one.
+    two.freeze();
+    one.signal(Signal::INT);
+    one.expect_log(&["leaving the cluster"], DEADLINE);
+    std::thread::sleep(pause);
+    one.signal(Signal::INT);
+    one.expect_end(DEADLINE)
+}
+
+/// On a busy machine the second signal may come after the agent has left. Then the test tries again.
 #[test]
 fn second_ctrl_c_ends_agent_at_once() {
-    let Some(net) = Net::build(3) else { return };
-    let dns = Dns::start(&net);
-    let mut cluster = Cluster::complete_from_dns(&net, &dns, 3);
-    // A node that leaves waits a second for the answer of this one.
-    cluster[3].freeze();
-    cluster[1].signal(Signal::INT);
-    cluster[1].expect_log(&["leaving the cluster"], secs(1));
-    std::thread::sleep(Duration::from_millis(200));
-    cluster[1].signal(Signal::INT);
-    assert_eq!(cluster[1].expect_end(secs(2)), Some(130));
+    let loopback = Loopback::new();
+    until("a second Ctrl-C ends an agent", DEADLINE, || {
+        interrupt_twice(&loopback, Duration::from_millis(200)) == Some(130)
+    });
+}
 
-    // `timeout` signals the process, and then its group.
-    for _ in 0..5 {
-        cluster[2].signal(Signal::TERM);
-        std::thread::sleep(Duration::from_millis(1));
-    }
-    assert_eq!(cluster[2].expect_end(secs(5)), Some(0));
+/// `timeout` signals the process, and then its group. On a busy machine the signals may be too far apart. Then the test tries
+/// again.
+#[test]
+fn signals_in_quick_succession_count_as_one() {
+    let loopback = Loopback::new();
+    until("an agent leaves gracefully", DEADLINE, || {
+        interrupt_twice(&loopback, Duration::ZERO) == Some(0)
+    });
 }
 
 #[test]

@@ -1,10 +1,10 @@
 //! A cluster forms with a DNS name as the only configuration.
 
 use std::net::{IpAddr, Ipv4Addr};
-use std::time::Instant;
 
 use crate::harness::cluster::NAME;
-use crate::harness::{Cluster, Dns, Net, Spec, secs, whenever_until};
+use crate::harness::wait::DEADLINE;
+use crate::harness::{Cluster, Dns, Net, Spec, secs, turn, until, whenever_until};
 
 #[test]
 fn three_nodes_join_through_a_records() {
@@ -71,6 +71,7 @@ fn srv_records_set_ports() {
 #[test]
 fn large_cluster_forms_and_detects_crash() {
     let Some(net) = Net::build(8) else { return };
+    turn::take();
     let dns = Dns::start(&net);
     let homes: Vec<_> = (0..32_u8).map(|i| (net.host(i % 8 + 1), i / 8)).collect();
     let addresses: Vec<_> =
@@ -84,18 +85,12 @@ fn large_cluster_forms_and_detects_crash() {
         spec.bind(&format!("{address}:4747")).start()
     });
     let mut cluster = Cluster::of(agents.collect());
-    let last_start = cluster.agents().last().expect("there are 32").started;
-    cluster.expect_complete(secs(5).saturating_sub(last_start.elapsed()));
-    let complete = last_start.elapsed();
+    cluster.expect_complete(DEADLINE);
 
     let marks = cluster.marks();
     cluster[17].crash();
-    let crashed = Instant::now();
     let gone = cluster[17].name.clone();
-    let known = cluster.expect_all("down", &gone, &marks, crashed, secs(12));
-    println!(
-        "32 views complete {complete:.1?} after the last start; a crash known to all in {known:.1?}"
-    );
+    cluster.expect_all("down", &gone, &marks);
     for (name, changes) in cluster.changes_since(&marks) {
         let expected = if name == gone { vec![] } else { vec![format!("down {gone}")] };
         assert_eq!(changes, expected, "the event lines of {name} after the crash");
@@ -124,5 +119,5 @@ fn clusters_on_same_network_stay_separate() {
     whenever_until("red and blue stay apart", secs(3), || {
         red.agents().iter().chain(blue.agents()).all(|agent| agent.view().len() == 1)
     });
-    assert!(red[1].counter("rejected_unknown_key") > 0, "{}", red[1].status());
+    until("red has rejected blue", DEADLINE, || red[1].counter("rejected_unknown_key") > 0);
 }

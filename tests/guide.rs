@@ -5,6 +5,7 @@ use tempfile::TempDir;
 use crate::harness::cli::chisme_json;
 use crate::harness::loopback::default_port;
 use crate::harness::spec::short_hostname;
+use crate::harness::wait::DEADLINE;
 use crate::harness::{Agent, Dns, Loopback, Spec, chisme, secs, until};
 
 /// Two terminals, no ports, and the cookie of the guide on the command line.
@@ -239,6 +240,7 @@ fn events_command_follows_agent() {
     let one = one.start_ready();
     assert_eq!(chisme_json(dir.path(), &["status", "--json"])["name"], one.name.as_str());
     let mut follower = crate::harness::cli::Follower::start(dir.path(), &["events", "--json"]);
+    follower.expect(&["\"snapshot\""], DEADLINE);
     let mut two = Spec::named("n2").seeds(&[&loopback.at(1)]).bind(&loopback.at(2)).start_ready();
     follower.expect(&["\"up\"", &two.name], secs(10));
     two.leave();

@@ -12,6 +12,7 @@ use crate::harness::cli::CHISME;
 use crate::harness::http::Api;
 use crate::harness::pause::run_with_pause;
 use crate::harness::run::clean;
+use crate::harness::wait::DEADLINE;
 use crate::harness::{Agent, Loopback, Run, Spec, chisme, secs, until, write_private as write};
 
 /// Three agents use the old cookie and accept the new one. Then one after the other switches to the new one.
@@ -95,6 +96,7 @@ fn earlier_cookie_opens_datagrams_until_it_is_revoked() {
     let (last, _) = printed.split_once(':').expect("a key");
     assert!([&first, &second].iter().all(|agent| keys(agent).len() == 1));
     // An agent that rejected the old key before the others stopped using it would not understand them.
+    second.expect_log(&[&format!("seals={last} keys=1")], DEADLINE);
     let log = second.log();
     let step = |keys: usize| log.rfind(&format!("seals={last} keys={keys}"));
     assert!(step(2).is_some() && step(2) < step(1), "{log}");
@@ -195,11 +197,11 @@ fn old_cookie_stays_if_a_member_is_lost() {
     // Without this socket, the kernel would tell the others that the host of the frozen agent lives.
     let _silent = UdpSocket::bind((keepers.loopback.ip(3), 4746)).expect("nobody else has it");
     lost.freeze();
-    // By the end of this time, the others call it down.
+    // Unless the machine is very slow, the others call it down while the command runs.
     let stopped = first.run(&["keys", "rotate", "--timeout", "12s"]);
     assert!(stopped.status == Some(1) && stopped.stdout.is_empty(), "{stopped}");
     assert!(stopped.stderr.contains("2 of 3 members accept the new key; missing: n3"), "{stopped}");
-    assert_eq!(first.view().len(), 1, "{stopped}");
+    first.expect("down", &lost.name, DEADLINE);
     let stopped = first.run(&["keys", "rotate", "--timeout", "1s"]);
     assert!(stopped.stderr.contains("missing: n3"), "it was down from the start: {stopped}");
     let saved = || fs::read_to_string(keepers.file(1)).expect("it is there");

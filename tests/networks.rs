@@ -1,9 +1,9 @@
 //! Networks as people have them: several interfaces, address families, VPNs, NAT, published ports and virtual addresses.
 //! No agent has a flag for its network, unless the name of the test says so.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use crate::harness::cluster::DEAD_HOST;
+use crate::harness::wait::DEADLINE;
 use crate::harness::{Agent, Cluster, Host, Net, Run, Spec, secs, until, whenever_until};
 
 /// Longer than a node without answers would be held up.
@@ -71,8 +71,9 @@ fn closed_address_family_causes_no_down() {
     expect_no_down(&cluster);
 }
 
+/// The scenario `subnet-path-breaks` checks that this happens before a suspicion.
 #[test]
-fn broken_path_is_replaced_before_a_suspicion() {
+fn broken_path_is_replaced() {
     let Some(net) = Net::build(4) else { return };
     net.add_second_network();
     let cluster = members(&net, &[1, 2, 3, 4]);
@@ -82,10 +83,10 @@ fn broken_path_is_replaced_before_a_suspicion() {
          add rule inet f in iifname eth0 drop; add rule inet f out oifname eth0 drop",
     );
     expect_no_down(&cluster);
-    for agent in cluster.agents() {
-        for peer in cluster.names() {
-            assert_eq!(agent.count("suspect", &peer), 0, "{} suspects {peer}", agent.name);
-        }
+    for number in [1, 2, 4] {
+        until(&format!("n{number} has the second address of n3"), DEADLINE, || {
+            cluster[number].run(&["members"]).expect_success().contains("10.78.0.3:4747")
+        });
     }
 }
 
@@ -120,7 +121,7 @@ fn host_is_down_although_others_answer_for_it() {
     let marks = cluster.marks();
     net.unplug(4);
     let name = cluster[4].name.clone();
-    cluster.expect_all("down", &name, &marks, Instant::now(), DEAD_HOST);
+    cluster.expect_dead_host(&name, &marks);
 }
 
 #[test]
@@ -327,14 +328,13 @@ fn node_behind_nat_joins_at_second_address_of_seed() {
 fn firewall_that_refuses_for_a_moment_causes_no_down() {
     let Some(net) = Net::build(5) else { return };
     let cluster = members(&net, &[1, 2, 3, 4, 5]);
-    let host = net.host(3);
-    host.nft(
+    // The kernel ends the refusal, so a slow test cannot prolong it.
+    net.host(3).nft(
         "add table inet f; add chain inet f in { type filter hook input priority 0; }; \
-         add rule inet f in udp dport 4747 reject with icmpx type port-unreachable",
+         add set inet f ports { type inet_service; flags timeout; }; \
+         add element inet f ports { 4747 timeout 1500ms }; \
+         add rule inet f in udp dport @ports reject with icmpx type port-unreachable",
     );
-    whenever_until("nobody is down", Duration::from_millis(1_500), || {
-        cluster.agents().iter().all(|agent| agent.count("down", &cluster[3].name) == 0)
-    });
-    host.nft("delete table inet f");
     expect_no_down(&cluster);
+    assert!(cluster.agents().iter().any(|agent| agent.counter("pings_refused") > 0));
 }

@@ -14,8 +14,8 @@ use crate::harness::cli::{CHISME, chisme_json};
 use crate::harness::http::Api;
 use crate::harness::needs;
 use crate::harness::run::clean;
-use crate::harness::wait::until_some;
-use crate::harness::{Agent, Loopback, Program, Run, Spec, chisme, secs, until};
+use crate::harness::wait::{DEADLINE, until_some};
+use crate::harness::{Agent, Loopback, Program, Run, Spec, chisme, secs, turn, until};
 
 fn packaging(file: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging").join(file)
@@ -39,7 +39,7 @@ fn systemd_learns_state_of_agent() {
     let dir = tempfile::tempdir().expect("made");
     let path = dir.path().join("notify");
     let socket = UnixDatagram::bind(&path).expect("bound");
-    socket.set_read_timeout(Some(secs(10))).expect("set");
+    socket.set_read_timeout(Some(DEADLINE)).expect("set");
     let next = || {
         let mut news = [0; 512];
         let len = socket.recv(&mut news).expect("the agent reports");
@@ -55,8 +55,9 @@ fn systemd_learns_state_of_agent() {
     for _ in 0..3 {
         assert_eq!(next(), "WATCHDOG=1\nSTATUS=1 members alive, 0 suspected\n");
     }
-    agent.leave();
+    agent.signal(Signal::TERM);
     until("the agent reports its leave", secs(5), || next() == "STOPPING=1\n");
+    assert_eq!(agent.expect_end(DEADLINE), Some(0));
 }
 
 /// A command on a terminal of its own.
@@ -134,7 +135,7 @@ fn program_gets_each_signal_once() {
     let status = || api.get("/v1/services").json()[0]["service"]["status"].clone();
     let script = NamedTempFile::new().expect("made");
     std::fs::write(script.path(), SURVIVOR).expect("written");
-    let run = format!("{CHISME} run --service job:80 --check exec:true");
+    let run = format!("{CHISME} run --service job:80 --check exec:true --fall 100");
     // The first line on the terminal is the command itself, which must not contain what is expected.
     let run = format!("echo 'pid'=$$.; exec {run} -- python3 {}", script.path().display());
     let mut terminal = Terminal::run(&run, &n1);
@@ -311,6 +312,7 @@ fn python_wheel_installs_the_program() {
     if !needs::python_module("wheel") || !needs::python_module("pip") {
         return;
     }
+    turn::take();
     let dir = tempfile::tempdir().expect("made");
     let mut build = Command::new(packaging("build.sh"));
     Run::of(build.arg("wheel").arg(dir.path()).env("BINARY", CHISME)).expect_success();

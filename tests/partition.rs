@@ -1,9 +1,8 @@
 //! Partitions and packet loss, and the recovery after them.
 
-use std::time::Instant;
-
-use crate::harness::cluster::{DETECTION, Marks};
-use crate::harness::{Cluster, Dns, Net, secs, whenever_until};
+use crate::harness::cluster::Marks;
+use crate::harness::wait::DEADLINE;
+use crate::harness::{Cluster, Dns, Net, secs, until, whenever_until};
 
 #[test]
 fn partition_heals_without_disturbing_larger_side() {
@@ -40,7 +39,7 @@ fn isolated_node_returns_without_disturbing_others() {
 
     let marks = cluster.marks();
     net.unplug(2);
-    cluster.expect_all("down", &lost, &marks, Instant::now(), DETECTION);
+    cluster.expect_all("down", &lost, &marks);
     cluster[2].expect_view(&[], secs(40));
     net.plug(2);
     cluster.expect_views(&cluster.names(), secs(40));
@@ -72,7 +71,7 @@ fn node_that_cannot_send_is_down() {
 
     let marks = cluster.marks();
     net.cut_one_way(&[1], &[2, 3, 4, 5]);
-    cluster.expect_all("down", &mute, &marks, Instant::now(), DETECTION);
+    cluster.expect_all("down", &mute, &marks);
     let others = cluster.names_without(&mute);
     cluster.expect_views(&others, secs(1));
     net.heal();
@@ -91,7 +90,7 @@ fn cluster_recovers_from_20_percent_loss() {
     whenever_until("all processes keep running", secs(20), || {
         cluster.agents_mut().iter_mut().all(|agent| agent.is_running())
     });
-    assert!(net.lost() > 100, "the network really loses packets");
+    until("the network has lost 100 packets", DEADLINE, || net.lost() > 100);
     net.heal();
     cluster.expect_views(&cluster.names(), secs(40));
     stays_complete(&cluster);

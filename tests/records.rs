@@ -12,6 +12,7 @@ use tempfile::TempDir;
 
 use crate::harness::cli::{CHISME, chisme_json, start};
 use crate::harness::run::clean;
+use crate::harness::wait::DEADLINE;
 use crate::harness::{Agent, Loopback, Spec, chisme, secs, until};
 
 /// Two agents that see each other, each with its own runtime directory.
@@ -118,11 +119,14 @@ fn service_of_file_survives_the_program_that_offers_it() {
     let file = tempfile::NamedTempFile::new().expect("made");
     let pair = Pair::new(&["--config", file.path().to_str().expect("text")]);
     let run = ["run", "--service", "billing:80", "--check", "tcp://127.0.0.1:80", "--"];
-    let mut run = start(pair.dir(0), &[&run[..], &["sleep", "5"]].concat());
+    let work = tempfile::NamedTempFile::new().expect("made").into_temp_path();
+    let program = format!("while [ -e {} ]; do sleep 0.1; done", work.display());
+    let mut run = start(pair.dir(0), &[&run[..], &["sh", "-c", &program]].concat());
     until("it is registered", secs(5), || pair.seen()["services"][0]["name"] == "billing");
     fs::write(file.path(), "[[service]]\nname = 'billing'\nport = 8080\n").expect("ours");
     pair.agents[0].signal(Signal::HUP);
     until("the file has it", secs(5), || pair.seen()["services"][0]["port"] == 8080);
+    work.close().expect("removed");
     assert_eq!(run.expect_end(), Some(0));
     assert_eq!(pair.seen()["services"][0]["port"], 8080);
     assert_eq!(chisme_json(pair.dir(0), &["services", "--json"])[0]["service"]["port"], 8080);
@@ -140,7 +144,7 @@ fn tags_reach_the_other_agent() {
     });
     let updated = format!("updated {}", pair.agents[0].name);
     until("that is an event", secs(5), || pair.agents[1].since(mark).contains(&updated));
-    assert!(pair.agents[0].since(0).contains(&updated), "its own agent tells it too");
+    until("its own agent tells it too", DEADLINE, || pair.agents[0].since(0).contains(&updated));
 
     chisme(pair.dir(0), &["tags", "unset", "rack"]).expect_success();
     until("one is gone", secs(5), || pair.seen()["tags"] == json!({ "zone": "eu-1" }));

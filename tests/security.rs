@@ -1,6 +1,6 @@
 //! Datagrams that are not authentic: they change nothing, are counted by reason, and get no answer.
 
-use std::net::UdpSocket;
+use std::net::{SocketAddr, UdpSocket};
 use std::os::unix::process::ExitStatusExt as _;
 use std::process::Command;
 use std::time::Duration;
@@ -8,8 +8,9 @@ use std::time::Duration;
 use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, prlimit};
 use tempfile::TempDir;
 
+use crate::harness::wait::DEADLINE;
 use crate::harness::{
-    Agent, Loopback, Relay, Spec, needs, secs, until, whenever_until, write_private,
+    Agent, Loopback, Relay, Spec, needs, secs, turn, until, whenever_until, write_private,
 };
 
 /// The maximum length of a UDP payload.
@@ -40,7 +41,10 @@ impl Besieged {
     /// `reasons`.
     #[track_caller]
     fn expect_rejected(&self, bytes: &[u8], reasons: &[&str]) {
-        let count = || reasons.iter().map(|reason| self.one.counter(reason)).sum::<u64>();
+        let count = || {
+            let counters = &self.one.status()["counters"];
+            reasons.iter().map(|reason| counters[reason].as_u64().expect("a counter")).sum::<u64>()
+        };
         let before = count();
         self.stranger.send_to(bytes, self.loopback.at(1)).expect("loopback takes it");
         let start: Vec<_> = bytes.iter().take(24).collect();
@@ -60,7 +64,7 @@ impl Besieged {
     fn expect_unmoved(&self) {
         self.expect_silence();
         for agent in [&self.one, &self.two] {
-            let changes = agent.changes();
+            let changes = agent.since_without_suspicions(0);
             assert_eq!(changes.len(), 2, "ready and one up: {changes:?}");
             assert_eq!(agent.view().len(), 1);
         }
@@ -90,16 +94,15 @@ fn garbage_is_counted_and_never_answered() {
 
 #[test]
 fn flood_leaves_views_and_memory_unchanged() {
+    turn::take();
     let siege = Besieged::start();
     let before = resident_kib(&siege.one);
     let payloads: Vec<_> = (1..200).map(|seed| noise(seed, 20 + seed as usize * 6)).collect();
-    let (mut sent, end) = (0_u32, std::time::Instant::now() + secs(10));
-    while std::time::Instant::now() < end {
-        for payload in &payloads {
-            // Sending may fail because the socket buffer is full.
-            let _ = siege.stranger.send_to(payload, siege.loopback.at(1));
-            sent += 1;
-        }
+    let target: SocketAddr = siege.loopback.at(1).parse().expect("an address");
+    let sent = 500_000;
+    for payload in payloads.iter().cycle().take(sent) {
+        // Sending may fail because the socket buffer is full.
+        let _ = siege.stranger.send_to(payload, target);
     }
     let after = resident_kib(&siege.one);
     until("the agent answers its clients again", secs(10), || {
@@ -181,12 +184,16 @@ fn encrypted_datagrams_hide_names() {
             agent.expect_log(&[verb], secs(5));
             mark = tape.relay.seen().len();
         }
-        until("n1 has sent more", secs(20), || tape.relay.seen().len() > mark + 3);
-        // The first one may have been on its way.
-        assert!(tape.relay.seen()[mark + 1..].iter().all(|datagram| has_name(datagram) != encrypt));
+        // Datagrams from before the change may still be on their way.
+        let since_change = || {
+            let seen = tape.relay.seen().into_iter().skip(mark);
+            seen.skip_while(|datagram| has_name(datagram) == encrypt).collect::<Vec<_>>()
+        };
+        until("n1 has sent more", DEADLINE, || since_change().len() >= 3);
+        assert!(since_change().iter().all(|datagram| has_name(datagram) != encrypt));
     }
     for agent in [&tape.one, &tape.two] {
-        assert_eq!(agent.mark(), 2, "ready and up: {agent:?}");
+        assert_eq!(agent.since_without_suspicions(0).len(), 2, "ready and up: {agent:?}");
     }
 }
 
@@ -284,7 +291,7 @@ fn recorded_datagrams_are_rejected() {
     let flipped: Vec<_> = (0..sample.len() * 8).map(flip).collect();
     tape.expect_rejected("each flipped bit is rejected", two, &at, &flipped);
     for agent in [&tape.one, two] {
-        assert_eq!(agent.mark(), 2, "ready and up: {agent:?}");
+        assert_eq!(agent.since_without_suspicions(0).len(), 2, "ready and up: {agent:?}");
     }
 }
 
@@ -315,7 +322,8 @@ fn recorded_datagrams_are_rejected_by_other_nodes() {
         tape.relay.send(datagram, &first);
     }
     whenever_until("no view changes", secs(3), || {
-        tape.one.mark() == mark && tape.two.mark() == other_mark
+        tape.one.since_without_suspicions(mark).is_empty()
+            && tape.two.since_without_suspicions(other_mark).is_empty()
     });
 }
 

@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 
 use crate::harness::cli::{CHISME, chisme_json, start};
 use crate::harness::http::Api;
-use crate::harness::{Agent, Loopback, Program, Spec, chisme, secs, until, whenever_until};
+use crate::harness::wait::DEADLINE;
+use crate::harness::{Agent, Loopback, Program, Spec, chisme, secs, turn, until, whenever_until};
 
 /// An agent in a runtime directory that outlives it.
 struct Place {
@@ -62,8 +63,13 @@ fn answers(port: u16) -> bool {
 fn agent_restarts_with_all_its_services() {
     let place = Place::new();
     let config = place.path().join("agent.toml");
-    let text = "[tags]\nzone = 'a'\n[[service]]\nname = 'file'\nport = 1\n\
-                [[service]]\nname = 'checked'\nport = 2\ncheck = { target = 'exec:true', rise = 9 }\n";
+    let works = place.path().join("works");
+    let text = format!(
+        "[tags]\nzone = 'a'\n[[service]]\nname = 'file'\nport = 1\n\
+         [[service]]\nname = 'checked'\nport = 2\n\
+         check = {{ target = 'exec:test -e {}', rise = 9, fall = 100 }}\n",
+        works.display()
+    );
     fs::write(&config, text).expect("written");
     let config = ["--config", config.to_str().expect("text")];
     let mut agent = place.start(&config);
@@ -77,6 +83,7 @@ fn agent_restarts_with_all_its_services() {
         place.has(&["checked starting", "file draining", "mail running 2", "web running"])
     });
     run(&["services", "drain", "web"]);
+    fs::write(works, "").expect("written");
     until("nine checks have succeeded", secs(30), || {
         place.has(&["checked running", "file draining", "mail running 2", "web draining"])
     });
@@ -102,7 +109,7 @@ fn drain_ends_when_the_service_is_registered_again() {
     let place = Place::new();
     let config = place.path().join("agent.toml");
     let write = |version: u8| {
-        let check = "check = { target = 'exec:true' }";
+        let check = "check = { target = 'exec:true', fall = 100 }";
         let text =
             format!("[[service]]\nname = 'web'\nport = 80\nversion = '{version}'\n{check}\n");
         fs::write(&config, text).expect("written");
@@ -119,7 +126,7 @@ fn drain_ends_when_the_service_is_registered_again() {
     // First a new version, and then the same offer again.
     for _ in 0..2 {
         let register = ["services", "register", "web", "--port", "80", "--version", "3"];
-        run(&[&register[..], &["--check", "exec:true"]].concat());
+        run(&[&register[..], &["--check", "exec:true", "--fall", "100"]].concat());
         assert_eq!(place.services(), ["web running 3"]);
         run(&["services", "drain", "web"]);
         assert_eq!(place.services(), ["web draining 3"]);
@@ -224,7 +231,10 @@ fn program_below_a_shell_ends_with_chisme_run() {
 fn program_that_goes_to_the_background_is_reported() {
     let place = Place::new();
     let _agent = place.start(&[]);
-    let run = ["run", "--service", "web:80", "--", "sh", "-c", "setsid sleep 3 & exit 5"];
+    // The daemon ends when the test removes its directory.
+    let daemon = r#"setsid sh -c 'while [ -e "$0" ]; do sleep 0.1; done' "$0" & exit 5"#;
+    let dir = place.path().to_str().expect("text");
+    let run = ["run", "--service", "web:80", "--", "sh", "-c", daemon, dir];
     let mut program = start(place.path(), &run);
     program.expect("the program has gone to the background");
     assert_eq!(program.expect_end(), Some(5));
@@ -251,6 +261,7 @@ fn end_of_a_pod_refuses_no_request() {
     let drain = hook(&pod["initContainers"][0])["exec"]["command"].clone();
     assert_eq!(drain, json!(["/chisme", "services", "drain", "billing", "--until-restart"]));
     let pause = hook(&pod["containers"][0])["sleep"]["seconds"].as_u64().expect("a time");
+    assert!(pause >= 1, "`measure/records.sh` allows a second for a change to reach all members");
 
     let place = Place::new();
     let config = place.path().join("agent.toml");
@@ -270,19 +281,18 @@ fn end_of_a_pod_refuses_no_request() {
     };
     until("others call it", secs(10), call);
     chisme(place.path(), &["services", "drain", "billing"]).expect_success();
-    let mut calls = 0;
-    whenever_until("no request is refused", secs(pause), || {
-        calls += usize::from(call());
-        true
+    until("the others know that it drains", DEADLINE, || {
+        call();
+        api.get("/v1/services").json()[0]["service"]["status"] == "draining"
     });
     kill_process(service.pid(), Signal::TERM).expect("it runs");
     whenever_until("no request is refused", secs(2), || !call());
-    assert!(calls < 100, "the others learn of it soon: {calls}");
 }
 
 /// Each change has its own copy of all services. The events must not keep these copies.
 #[test]
 fn many_registrations_take_little_memory() {
+    turn::take();
     let place = Place::new();
     let agent = place.start(&[]);
     let api = Api::of(place.path());

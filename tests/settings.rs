@@ -1,14 +1,14 @@
 //! The precedence of settings, and the settings that SIGHUP reads again.
 
 use std::process::Command;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use tempfile::TempDir;
 
 use crate::harness::cli::CHISME;
 use crate::harness::run::clean;
+use crate::harness::wait::{DEADLINE, until_some};
 use crate::harness::{Agent, Loopback, Run, Spec, secs, until, write_private as write};
 
 fn name(agent: &Agent) -> String {
@@ -201,34 +201,30 @@ fn sighup_waits_until_the_file_is_written() {
     let dir = TempDir::new().expect("a directory");
     let path = dir.path().join("chisme.toml");
     let first = format!("bind = '{}'\nconnect = 'none'\ntags = {{ zone = 'a' }}\n", loopback.at(1));
-    let service = "[[service]]\nname = 'job'\nport = 8000\n";
-    write(&path, &format!("{first}{service}"));
-    let agent = Spec::named("n1").args(&["--config", path.to_str().expect("text")]).start_ready();
-    let has_job = || agent.run(&["services"]).expect_success().contains("job");
-    until("the service is known", secs(5), has_job);
     let second = first.replace("'a'", "'b'");
-    // The signal must not come before the first part.
-    write(&path, &second);
-    let is_done = AtomicBool::new(false);
-    let mut has_stayed = true;
-    std::thread::scope(|scope| {
-        scope.spawn(|| {
-            while !is_done.load(Ordering::Relaxed) {
-                write(&path, &second);
-                std::thread::sleep(Duration::from_millis(20));
-            }
-            write(&path, &format!("{second}{service}"));
-        });
+    let service = "[[service]]\nname = 'job'\nport = 8000\n";
+    // The agent reads a file that has not changed for 300 ms. If a busy machine delays the writer so long, the test tries again.
+    let agent = until_some("the file is written without a long gap", DEADLINE, || {
+        write(&path, &format!("{first}{service}"));
+        let agent = Spec::named("n1").args(&["--config", path.to_str().expect("text")]);
+        let agent = agent.start_ready();
+        let mut last_write = Instant::now();
+        write(&path, &second);
         agent.signal(Signal::HUP);
-        for _ in 0..10 {
-            has_stayed &= has_job();
+        for rest in ["", "", "", "", service] {
+            std::thread::sleep(Duration::from_millis(100));
+            let this_write = Instant::now();
+            write(&path, &format!("{second}{rest}"));
+            if last_write.elapsed() > Duration::from_millis(250) {
+                return None;
+            }
+            last_write = this_write;
         }
-        is_done.store(true, Ordering::Relaxed);
+        Some(agent)
     });
-    assert!(has_stayed);
-    agent.expect_log(&["the tags and services of the file are read anew"], secs(5));
-    assert!(has_job());
-    assert!(!agent.changes().iter().any(|change| change.event == "down"), "{agent:?}");
+    agent.expect_log(&["the tags and services of the file are read anew"], DEADLINE);
+    assert_eq!(agent.run(&["tags", "list"]).expect_success(), "zone=b\n");
+    assert!(agent.run(&["services"]).expect_success().contains("job"));
 }
 
 /// An agent with its cookie in a variable cannot save another one.

@@ -16,10 +16,10 @@ use tempfile::TempDir;
 use super::Spec;
 use super::cli;
 use super::run::Run;
-use super::wait::{secs, until, until_some};
+use super::wait::{DEADLINE, secs, until, until_some};
 
-/// The timeout for the start of an agent, long enough for a machine that runs 32 others.
-const READY: Duration = secs(20);
+/// The events of a suspicion that does not end with a Down.
+const SUSPICION: [&str; 3] = ["suspect", "busy", "recovered"];
 
 /// An event about a member, as an agent has printed it.
 #[derive(Clone, Debug)]
@@ -41,7 +41,7 @@ pub(crate) struct Agent {
     /// Its full name.
     pub(crate) name: String,
     /// When it was started.
-    pub(crate) started: Instant,
+    started: Instant,
     spec: Spec,
     child: Child,
     dir: PathBuf,
@@ -75,7 +75,7 @@ impl Agent {
     /// Waits for its `ready` line.
     #[track_caller]
     pub(crate) fn expect_ready(&mut self) {
-        let end = Instant::now() + READY;
+        let end = Instant::now() + DEADLINE;
         while !self.changes().iter().any(|change| change.event == "ready") {
             let ended = self.child.try_wait().expect("it is our child");
             assert!(ended.is_none(), "{} ended with {ended:?}:\n{}", self.name, self.log());
@@ -98,6 +98,13 @@ impl Agent {
     pub(crate) fn since(&self, mark: usize) -> Vec<String> {
         let changes = self.changes().into_iter().skip(mark);
         changes.map(|change| format!("{} {}", change.event, change.peer)).collect()
+    }
+
+    /// Like [`since`](Self::since), but without suspicions, which a busy machine can cause at any time.
+    pub(crate) fn since_without_suspicions(&self, mark: usize) -> Vec<String> {
+        let mut lines = self.since(mark);
+        lines.retain(|line| !SUSPICION.iter().any(|event| line.starts_with(event)));
+        lines
     }
 
     /// Returns how often it printed `event` for `peer`.
@@ -217,11 +224,7 @@ impl Agent {
     pub(crate) fn freeze(&self) {
         self.signal(Signal::STOP);
         let tasks = format!("/proc/{}/task", self.pid().as_raw_nonzero());
-        let end = Instant::now() + secs(2);
-        while !all_are_stopped(&tasks) {
-            assert!(Instant::now() < end, "{} does not stop", self.name);
-            std::thread::sleep(Duration::from_millis(1));
-        }
+        until(&format!("{} has stopped", self.name), DEADLINE, || all_are_stopped(&tasks));
     }
 
     /// Resumes it with SIGCONT.

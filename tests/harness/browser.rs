@@ -7,8 +7,8 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::needs;
 use super::wait::{secs, until};
+use super::{needs, turn};
 
 /// A page in a browser of its own. It is controlled by the DevTools protocol: JSON messages, each with a zero byte at its
 /// end.
@@ -26,8 +26,11 @@ pub(crate) struct Browser {
 impl Browser {
     /// Opens a page in a browser that `shell` starts, which may run on a host of a test network. Returns none if no
     /// browser is installed.
+    ///
+    /// A browser needs much CPU, so this waits for the [turn](turn::take) of the test.
     pub(crate) fn open(mut shell: Command, url: &str) -> Option<Self> {
         let program = needs::chromium()?;
+        turn::take();
         let home = TempDir::new().expect("a folder for the profile");
         // The browser reads requests from descriptor 3 and writes answers to 4.
         let start = r#"exec "$0" --headless=new --no-sandbox --disable-gpu --no-first-run --disable-dev-shm-usage \

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::{Index, IndexMut};
 use std::time::{Duration, Instant};
 
-use super::wait::{secs, until};
+use super::wait::{DEADLINE, secs, until};
 use super::{Agent, Dns, Net, Spec};
 
 /// The DNS name with the addresses of the cluster's members.
@@ -12,13 +12,6 @@ pub(crate) const NAME: &str = "cluster.test";
 
 /// The maximum time until all members have detected a crash (LAN preset, up to 32 nodes).
 pub(crate) const DETECTION: Duration = secs(12);
-
-/// The maximum time until all members call a host down that does not answer. If something answered for it, they would wait for
-/// longer.
-pub(crate) const DEAD_HOST: Duration = secs(10);
-
-/// The events of a suspicion that does not end with a Down.
-const SUSPICION: [&str; 3] = ["suspect", "busy", "recovered"];
 
 /// The agents `n1`, `n2`, ... of one cluster.
 pub(crate) struct Cluster {
@@ -95,28 +88,26 @@ impl Cluster {
         }
     }
 
-    /// Waits until all other agents have printed `event` for `peer` after their marks. Returns the
-    /// time from `from` to the last one.
+    /// Waits until all other agents have printed `event` for `peer` after their marks.
     #[track_caller]
-    pub(crate) fn expect_all(
-        &self,
-        event: &str,
-        peer: &str,
-        marks: &Marks,
-        from: Instant,
-        deadline: Duration,
-    ) -> Duration {
-        let mut last = from;
+    pub(crate) fn expect_all(&self, event: &str, peer: &str, marks: &Marks) {
         for (agent, &mark) in self.agents.iter().zip(&marks.0) {
             if agent.name == peer {
                 continue;
             }
             let what = format!("{} prints {event} {peer}", agent.name);
-            let left = deadline.saturating_sub(from.elapsed());
-            until(&what, left, || agent.when(event, peer, mark).is_some());
-            last = last.max(agent.when(event, peer, mark).expect("just seen"));
+            until(&what, DEADLINE, || agent.when(event, peer, mark).is_some());
         }
-        last.duration_since(from)
+    }
+
+    /// Waits until all other agents report `peer` down, and checks that none has seen its host answer for it. That would
+    /// delay the report.
+    #[track_caller]
+    pub(crate) fn expect_dead_host(&self, peer: &str, marks: &Marks) {
+        self.expect_all("down", peer, marks);
+        for (agent, &mark) in self.agents.iter().zip(&marks.0) {
+            assert_eq!(agent.when("busy", peer, mark), None, "{} calls {peer} busy", agent.name);
+        }
     }
 
     /// Returns the current number of event lines of each agent.
@@ -128,9 +119,7 @@ impl Cluster {
     pub(crate) fn changes_since(&self, marks: &Marks) -> Vec<(String, Vec<String>)> {
         let mut changes = Vec::new();
         for (agent, &mark) in self.agents.iter().zip(&marks.0) {
-            let mut lines = agent.since(mark);
-            lines.retain(|line| !SUSPICION.iter().any(|event| line.starts_with(event)));
-            changes.push((agent.name.clone(), lines));
+            changes.push((agent.name.clone(), agent.since_without_suspicions(mark)));
         }
         changes
     }

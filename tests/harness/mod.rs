@@ -20,6 +20,7 @@
 //! | `cli` | client commands of `chisme` |
 //! | `pause` | a client command that stops before one of its requests |
 //! | `wait` | conditions with a deadline |
+//! | `turn` | the turn of a test that needs much CPU |
 //! | `needs` | checks of the tools that a test needs |
 
 pub(crate) mod agent;
@@ -39,6 +40,7 @@ pub(crate) mod program;
 pub(crate) mod relay;
 pub(crate) mod run;
 pub(crate) mod spec;
+pub(crate) mod turn;
 pub(crate) mod wait;
 
 pub(crate) use agent::Agent;

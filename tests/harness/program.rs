@@ -3,14 +3,10 @@
 use std::io::{BufRead, BufReader, Read};
 use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::wait::{secs, until_some};
-
-/// How long a test waits for a line.
-const LONGEST: Duration = secs(30);
+use super::wait::{DEADLINE, until_some};
 
 /// A process, and the lines that it has printed. Dropping it kills the process.
 pub(crate) struct Program {
@@ -37,7 +33,7 @@ impl Program {
     /// Waits for a line that contains `text`, and returns it. Skips the first `mark` lines.
     #[track_caller]
     pub(crate) fn expect_after(&self, mark: usize, text: &str) -> String {
-        until_some(&format!("a line with {text:?} in {:#?}", self.lines()), LONGEST, || {
+        until_some(&format!("a line with {text:?} in {:#?}", self.lines()), DEADLINE, || {
             self.lines().into_iter().skip(mark).find(|line| line.contains(text))
         })
     }
@@ -51,7 +47,7 @@ impl Program {
     /// Waits until the program has ended, and returns its exit status.
     #[track_caller]
     pub(crate) fn expect_end(&mut self) -> Option<i32> {
-        let status = until_some("the program has ended", LONGEST, || {
+        let status = until_some("the program has ended", DEADLINE, || {
             self.process.try_wait().expect("it is our child")
         });
         status.code()

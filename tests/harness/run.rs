@@ -6,10 +6,7 @@ use std::process::{Command, Stdio};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use super::wait::until;
-
-/// The maximum duration of a command.
-const LONGEST: Duration = Duration::from_secs(30);
+use super::wait::{DEADLINE, until};
 
 /// A command that has ended.
 pub(crate) struct Run {
@@ -23,15 +20,9 @@ pub(crate) struct Run {
 }
 
 impl Run {
-    /// Runs a command that must end within half a minute.
+    /// Runs a command, and waits until it has ended.
     #[track_caller]
     pub(crate) fn of(command: &mut Command) -> Self {
-        Self::within(command, LONGEST)
-    }
-
-    /// Runs a command that must end within `deadline`.
-    #[track_caller]
-    pub(crate) fn within(command: &mut Command, deadline: Duration) -> Self {
         let text = format!("{command:?}");
         let mut child = command
             .stdin(Stdio::null())
@@ -41,7 +32,7 @@ impl Run {
             .unwrap_or_else(|error| panic!("{text}: {error}"));
         let stdout = read_to_end(child.stdout.take().expect("a pipe"));
         let stderr = read_to_end(child.stderr.take().expect("a pipe"));
-        let end = std::time::Instant::now() + deadline;
+        let end = std::time::Instant::now() + DEADLINE;
         let status = loop {
             if let Some(status) = child.try_wait().expect("it is our child") {
                 break status;
@@ -51,7 +42,7 @@ impl Run {
                 let _ = child.kill();
                 let _ = child.wait();
                 panic!(
-                    "{text} did not end within {deadline:?}\nits threads:\n{threads}stdout: {}\nstderr: {}",
+                    "{text} did not end within {DEADLINE:?}\nits threads:\n{threads}stdout: {}\nstderr: {}",
                     text_of(stdout),
                     text_of(stderr)
                 );

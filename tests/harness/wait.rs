@@ -3,7 +3,10 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// How often a condition is checked.
+/// The deadline of every wait. It only ends a test that hangs, so it is far longer than any step takes on a busy machine.
+pub(crate) const DEADLINE: Duration = secs(120);
+
+/// The shortest pause between two checks of a condition.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 /// Returns a duration in seconds.
@@ -38,15 +41,16 @@ pub(crate) fn until_some<T>(
 ) -> T {
     let end = Instant::now() + deadline;
     loop {
+        let started = Instant::now();
         if let Some(found) = look() {
             return found;
         }
         assert!(Instant::now() < end, "after {deadline:?} still waiting until {what}");
-        thread::park_timeout(LOOK_EVERY);
+        rest_after(started);
     }
 }
 
-/// Checks repeatedly for the time `span` that `invariant` returns true.
+/// Checks repeatedly for the time `span` that `invariant` returns true. The invariant must hold however slow the machine is.
 ///
 /// # Panics
 /// As soon as it returns false. The message contains `what`.
@@ -54,7 +58,13 @@ pub(crate) fn until_some<T>(
 pub(crate) fn whenever_until(what: &str, span: Duration, mut invariant: impl FnMut() -> bool) {
     let end = Instant::now() + span;
     while Instant::now() < end {
+        let started = Instant::now();
         assert!(invariant(), "it should hold that {what}");
-        thread::park_timeout(LOOK_EVERY);
+        rest_after(started);
     }
+}
+
+/// Sleeps at least as long as a check has taken. Many checks start a process, and must leave CPU for the agents.
+fn rest_after(started: Instant) {
+    thread::park_timeout(LOOK_EVERY.max(started.elapsed()));
 }

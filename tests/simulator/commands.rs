@@ -7,7 +7,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::CHISME_SIM;
+use crate::chisme_sim;
 use crate::harness::run::{Run, clean};
 use crate::harness::wait::{secs, until_some};
 
@@ -41,14 +41,14 @@ impl Place {
     }
 
     fn command(&self, args: &[&str]) -> Command {
-        let mut command = Command::new(CHISME_SIM);
+        let mut command = Command::new(chisme_sim());
         clean(&mut command).args(args).arg("--dir").arg(self.0.path());
         command
     }
 
     #[track_caller]
     fn sim(&self, args: &[&str]) -> Run {
-        Run::within(&mut self.command(args), secs(60))
+        Run::of(&mut self.command(args))
     }
 }
 
@@ -62,7 +62,7 @@ fn list_shows_scenarios() {
 #[test]
 fn all_scenario_files_are_valid() {
     let shipped = concat!(env!("CARGO_MANIFEST_DIR"), "/../../simulations");
-    let mut command = Command::new(CHISME_SIM);
+    let mut command = Command::new(chisme_sim());
     let list = Run::of(clean(&mut command).args(["list", "--dir", shipped])).expect_success();
     assert!(list.lines().count() > 50, "{list}");
 }
@@ -71,7 +71,7 @@ fn all_scenario_files_are_valid() {
 fn local_folder_replaces_built_in_scenarios() {
     let empty = TempDir::with_prefix("chisme").expect("a directory");
     let sim = |args: &[&str]| {
-        let mut command = Command::new(CHISME_SIM);
+        let mut command = Command::new(chisme_sim());
         Run::of(clean(&mut command).args(args).current_dir(empty.path()))
     };
     let written = sim(&["show", "crash-one"]).expect_success();
@@ -257,7 +257,7 @@ fn again(text: &str) -> Run {
     let command = text.lines().find_map(|line| line.trim().strip_prefix("again: chisme-sim "));
     let command = command.unwrap_or_else(|| panic!("no command in {text}"));
     let mut shell = Command::new("sh");
-    Run::within(clean(&mut shell).args(["-c", &format!("'{CHISME_SIM}' {command}")]), secs(60))
+    Run::of(clean(&mut shell).args(["-c", &format!("'{}' {command}", chisme_sim())]))
 }
 
 #[test]
@@ -420,7 +420,7 @@ fn excessive_numbers_are_rejected() {
 fn list_reports_invalid_files_and_folders() {
     let place = Place::with(SPLIT);
     let nowhere = |args: &[&str]| {
-        let mut command = Command::new(CHISME_SIM);
+        let mut command = Command::new(chisme_sim());
         clean(&mut command).args(args).current_dir(place.0.path());
         Run::of(&mut command)
     };
@@ -463,8 +463,8 @@ fn swarm_scenario_can_be_run_and_replayed() {
 
 #[test]
 fn swarm_passes_until_time_limit() {
-    let mut command = Command::new(CHISME_SIM);
-    let run = Run::within(clean(&mut command).args(["swarm", "--for", "2s"]), secs(60));
+    let mut command = Command::new(chisme_sim());
+    let run = Run::of(clean(&mut command).args(["swarm", "--for", "2s"]));
     let text = run.expect_success();
     assert!(text.ends_with(" scenarios, 0 failed\n") && !text.starts_with("0 "), "{text}");
 }

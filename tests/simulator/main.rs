@@ -11,11 +11,15 @@ mod harness {
     mod needs;
     pub(crate) mod program;
     pub(crate) mod run;
+    pub(crate) mod turn;
     pub(crate) mod wait;
 }
 
 mod commands;
 mod play;
 
-/// The program under test.
-const CHISME_SIM: &str = env!("CARGO_BIN_EXE_chisme-sim");
+/// Returns the path of the program under test. It uses all processors, so this waits for the turn of the test.
+fn chisme_sim() -> &'static str {
+    harness::turn::take();
+    env!("CARGO_BIN_EXE_chisme-sim")
+}

@@ -6,11 +6,11 @@ use std::process::Command;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::CHISME_SIM;
+use crate::chisme_sim;
 use crate::harness::browser::Browser;
 use crate::harness::program::Program;
 use crate::harness::run::{Run, clean};
-use crate::harness::wait::{secs, until, until_some};
+use crate::harness::wait::{DEADLINE, secs, until, until_some};
 
 /// The story of the detector that the user has chosen.
 const STORY: &str = "document.getElementById('story').innerText";
@@ -23,7 +23,7 @@ struct Playground {
 
 /// Starts `chisme-sim play` with changed settings, and returns the address of its page.
 fn serve(settings: &[&str]) -> (Program, String) {
-    let mut command = Command::new(CHISME_SIM);
+    let mut command = Command::new(chisme_sim());
     let command = clean(&mut command).args(["play", "--port", "0"]);
     let server = Program::start(command.args(settings.iter().flat_map(|one| ["--set", one])));
     let line = server.expect("http://");
@@ -72,6 +72,14 @@ impl Playground {
         let shown = self.page.ask("document.getElementById('now').textContent");
         let number = shown.as_str().and_then(|text| text.strip_suffix(" s"));
         number.and_then(|number| number.parse().ok()).expect("a time")
+    }
+
+    /// Advances a paused playground by one step, so that the virtual time does not depend on the real one.
+    #[track_caller]
+    fn step(&mut self) {
+        let before = self.time();
+        self.press("Step");
+        until("the step is made", DEADLINE, || self.time() > before);
     }
 
     /// Returns whether a script is true in the page.
@@ -230,8 +238,13 @@ fn playground_fits_phone_and_dark_system() {
     all.page.become_dark();
     assert_ne!(all.page.ask(background), light);
     all.page.allow_clipboard();
+    // The button shows this only for a moment, so the page itself watches it.
+    all.page.ask(
+        "new MutationObserver(() => window.wasCopied ||= document.getElementById('link').textContent === 'Copied') \
+         .observe(document.getElementById('link'), { childList: true })",
+    );
     all.press("Copy link");
-    all.page.expect("Copied");
+    until("the button confirms it", DEADLINE, || all.is("window.wasCopied"));
     assert!(all.is("navigator.clipboard.readText().then(text => text === location.href)"));
 
     all.page.become_phone();
@@ -306,9 +319,10 @@ fn playground_goes_back_and_changes_the_past() {
 #[test]
 fn playground_shows_how_a_message_spreads() {
     let Some(mut all) = Playground::open(&[]) else { return };
-    all.set("speed", "0.05");
+    all.press("Pause");
     all.press("n3");
     all.press("Send message");
+    all.step();
     all.page.expect("All others have the message of n3");
     until("each node is marked", secs(5), || {
         all.page.ask("document.querySelectorAll('.node.informed').length") == json!(8)
@@ -328,10 +342,11 @@ fn playground_compares_detectors_and_saves_what_happened() {
     let titles = "[...document.querySelectorAll('#runs h2')].map(title => title.innerText)";
     let expected = ["chisme", "preset fast", "preset local", "preset wan", "foca alone"];
     until("each detector has a card", secs(20), || all.page.ask(titles) == json!(expected));
+    all.press("Pause");
     all.press("n3");
     all.press("Kill");
+    all.step();
     all.page.expect("All others know that n3 is down");
-    all.press("Pause");
     // foca needs longer.
     all.press("foca alone");
     all.page.expect("What happens: foca alone");
@@ -342,7 +357,7 @@ fn playground_compares_detectors_and_saves_what_happened() {
     let with_foca = "# foca alone: chisme-sim run playground.toml --set 'detector=\"baseline\"'\n";
     assert!(scenario.contains("seeds = \"7\"") && scenario.contains(with_foca), "{scenario}");
     let path = files.path().join("playground.toml");
-    let again = Run::of(clean(&mut Command::new(CHISME_SIM)).arg("run").arg(&path));
+    let again = Run::of(clean(&mut Command::new(chisme_sim())).arg("run").arg(&path));
     assert!(again.succeeded(), "{again}");
     all.press("Report");
     let report = files.path().join("playground.html");
@@ -361,7 +376,7 @@ fn open_report(path: &Path) -> Option<Browser> {
 fn report_shows_the_history_of_a_run() {
     let files = TempDir::new().expect("made");
     let path = files.path().join("report.html");
-    let mut command = Command::new(CHISME_SIM);
+    let mut command = Command::new(chisme_sim());
     clean(&mut command).args(["run", "split-half-heal", "--seeds", "1"]);
     command.args(["--set", "nodes.count=66", "--set", "expect.downs=9999", "--report"]).arg(&path);
     Run::of(&mut command).expect_success();
