@@ -1,7 +1,8 @@
 //! The demo runs all its steps, and stops its agents however it ends.
 
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Read};
 use std::process::{Child, ChildStdout, Command, ExitStatus, Stdio};
+use std::time::Instant;
 
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
@@ -11,15 +12,34 @@ use crate::harness::run::clean;
 use crate::harness::wait::until_some;
 use crate::harness::{Run, secs, until};
 
+/// The demo fails by itself after 85 s, so one that succeeds has ended within the 90 s of the README.
 #[test]
-fn demo_succeeds_within_90_seconds() {
-    let mut command = Command::new(CHISME);
-    let run = Run::of(clean(&mut command).arg("demo"));
-    assert!(run.succeeded(), "{run}");
-    for word in ["SIGKILL", "down", "up"] {
-        assert!(run.stdout.contains(word), "{word} is missing: {run}");
+fn demo_shows_a_table_and_a_result_for_each_step() {
+    let started = Instant::now();
+    let output = Run::of(clean(&mut Command::new(CHISME)).arg("demo")).expect_success();
+    assert!(started.elapsed() > secs(20), "people need time to read it");
+    assert!(!output.contains('\u{1b}'), "plain lines when not on a terminal");
+    assert!(output.lines().all(|line| line.len() <= 80), "{output}");
+
+    let paragraphs: Vec<&str> = output.split("\n\n").collect();
+    let [_introduction, steps @ .., summary] = &paragraphs[..] else { panic!("{output}") };
+    let first_rows = [
+        "node1@demo - ? ? ? ?",
+        "node1@demo - alive alive alive alive",
+        "node1@demo - alive down alive alive",
+        "node1@demo - alive alive alive alive",
+        "node1@demo - alive down down down",
+        "node1@demo - alive alive alive alive",
+        "node1@demo - alive alive left alive",
+    ];
+    assert_eq!(steps.len(), 3 * first_rows.len(), "{output}");
+    for (step, first_row) in steps.chunks(3).zip(first_rows) {
+        let [title, table, result] = step else { unreachable!("the length was checked") };
+        assert_eq!((title.lines().count(), result.lines().count()), (1, 1), "{output}");
+        let row = table.lines().nth(1).expect("a row after the header");
+        assert!(row.split_whitespace().eq(first_row.split(' ')), "{title}\n{table}");
     }
-    assert!(!run.stdout.contains('\u{1b}'), "plain lines when not on a terminal");
+    assert!(summary.contains("to detect a crash"), "{summary}");
 }
 
 /// A running demo and the processes that it has started.
@@ -41,17 +61,10 @@ impl Running {
         command.stdin(Stdio::null()).stdout(Stdio::piped());
         let mut demo = command.spawn().expect("started");
         let mut story = BufReader::new(demo.stdout.take().expect("piped"));
-        let mut agents = Vec::new();
-        let mut ready = 0;
-        while ready < 5 {
-            let mut line = String::new();
-            assert_ne!(story.read_line(&mut line).expect("text"), 0, "the story goes on");
-            if let Some((_, pid)) = line.split_once(" pid ") {
-                let (pid, _) = pid.split_once(',').expect("more follows");
-                agents.push(pid.parse().expect("a number"));
-            }
-            ready += usize::from(line.contains("ready"));
-        }
+        let mut lines = story.by_ref().lines().map(|line| line.expect("text"));
+        let line = lines.find(|line| line.contains("Process IDs")).expect("the first step ends");
+        let words = line.split([' ', ',', '.']);
+        let agents: Vec<u32> = words.filter_map(|word| word.parse().ok()).collect();
         assert_eq!(agents.len(), 5);
         assert!(agents.iter().all(|&pid| lives(pid)));
         Self { demo, agents, _story: story, _dir: dir }

@@ -24,7 +24,7 @@ const PARENT: &str = "CHISME_DEMO_PARENT";
 /// The number of log lines that are shown if an agent ends unexpectedly.
 const LOG_LINES: usize = 12;
 
-/// How long an agent may take to leave.
+/// How long an agent may take to leave when the demo ends.
 const GOODBYE: Duration = Duration::from_secs(3);
 
 /// How long to wait for the exit status of a process that has just ended.
@@ -168,9 +168,7 @@ impl Agent {
     /// Waits until it has ended.
     pub(super) async fn wait(&mut self) -> anyhow::Result<()> {
         if let Some(mut child) = self.child.take() {
-            let status = tokio::time::timeout(GOODBYE, child.wait())
-                .await
-                .with_context(|| format!("{} is still there after {GOODBYE:?}", self.name))??;
+            let status = child.wait().await?;
             anyhow::ensure!(status.success(), "{} has ended with {status}", self.name);
         }
         Ok(())

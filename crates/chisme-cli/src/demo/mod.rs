@@ -17,7 +17,7 @@ pub(crate) use self::agents::die_with_the_demo;
 use self::stage::Stage;
 use crate::interrupt::interrupted;
 
-/// The time limit of the demo. Stopping the agents then takes up to three seconds.
+/// The time limit of the whole demo. Stopping the agents then takes up to three seconds.
 const LIMIT: Duration = Duration::from_secs(85);
 
 /// Runs the demo. Fails if one of the steps does not happen.
@@ -32,7 +32,7 @@ async fn show() -> anyhow::Result<ExitCode> {
         played = tokio::time::timeout(LIMIT, story::play(&mut stage)) => match played {
             Ok(Ok(())) => Ok(ExitCode::SUCCESS),
             Ok(Err(error)) => Err(error),
-            Err(_) => Err(anyhow::anyhow!("not done after {} s", LIMIT.as_secs())),
+            Err(_) => Err(anyhow::anyhow!("timed out in this step, {} s after the start", LIMIT.as_secs())),
         },
         status = interrupted => Ok(ExitCode::from(status)),
     };

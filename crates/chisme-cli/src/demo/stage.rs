@@ -1,6 +1,6 @@
 //! The environment of the demo: the agents, the DNS server and the output.
 //!
-//! The view of an agent is built from its event lines. Every wait has a time limit.
+//! The view of an agent is built from its event lines. The time limit of the whole demo ends every wait.
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
@@ -10,7 +10,6 @@ use anyhow::{Context, anyhow, bail, ensure};
 use chisme_terminal::system;
 use rand::RngExt;
 use tokio::sync::mpsc;
-use tokio::time::Instant;
 
 use super::agents::{Agent, Home, Output};
 use super::table::{Screen, seen_after};
@@ -110,7 +109,7 @@ impl Stage {
 
     /// Publishes the DNS records of all running agents: an SRV record with all of them, and their
     /// addresses under the name of the zone.
-    pub(super) fn publish(&mut self) -> Vec<Entry> {
+    pub(super) fn publish(&mut self) {
         let mut entries = Vec::new();
         let mut hosts = Vec::new();
         // A seed with an address record has no port of its own.
@@ -134,17 +133,16 @@ impl Stage {
         }
         entries.extend(hosts);
         self.dns.publish(&entries);
-        entries
     }
 
     /// Waits until each agent in `group` sees exactly that group.
-    pub(super) async fn until_view(
-        &mut self,
-        group: &[usize],
-        limit: Duration,
-    ) -> anyhow::Result<()> {
-        let what = format!("these {} see each other and nobody else", group.len());
-        self.until(&what, limit, |stage| stage.sees_exactly(group)).await
+    pub(super) async fn until_view(&mut self, group: &[usize]) -> anyhow::Result<()> {
+        self.until(|stage| stage.sees_exactly(group)).await
+    }
+
+    /// Lets some time pass. Events still update the table.
+    pub(super) async fn pause(&mut self, time: Duration) -> anyhow::Result<()> {
+        tokio::time::timeout(time, self.until(|_| false)).await.unwrap_or(Ok(()))
     }
 
     /// Returns whether each agent in `group` sees all others in it as alive and no other agent as
@@ -169,27 +167,17 @@ impl Stage {
     /// Waits until `done` returns true. It is called after each event.
     ///
     /// # Errors
-    /// If it takes longer than `limit`, or an agent ends unexpectedly.
-    pub(super) async fn until(
-        &mut self,
-        what: &str,
-        limit: Duration,
-        done: impl Fn(&Self) -> bool,
-    ) -> anyhow::Result<()> {
-        let end = Instant::now() + limit;
+    /// If an agent ends unexpectedly.
+    pub(super) async fn until(&mut self, done: impl Fn(&Self) -> bool) -> anyhow::Result<()> {
         while !done(self) {
-            match tokio::time::timeout_at(end, self.outputs.recv()).await {
-                Ok(Some(Output::Event(event))) => self.add(event)?,
-                Ok(Some(Output::Ended { agent, run })) => {
+            match self.outputs.recv().await {
+                Some(Output::Event(event)) => self.add(event)?,
+                Some(Output::Ended { agent, run }) => {
                     let Agent { name, child, run: last_run, .. } = &self.agents[agent];
                     let is_unexpected = child.is_some() && run == *last_run;
-                    ensure!(!is_unexpected, "{name} says nothing any more");
+                    ensure!(!is_unexpected, "{name} has closed its output");
                 }
-                Ok(None) => bail!("all agents have ended"),
-                Err(_) => {
-                    self.screen.table()?;
-                    bail!("after {} s still waiting until {what}", limit.as_secs());
-                }
+                None => bail!("all agents have ended"),
             }
         }
         Ok(())
@@ -202,7 +190,7 @@ impl Stage {
         if let Some(seen) = seen_after(&event.event) {
             self.screen.rows[observer].view[peer] = Some(seen);
         }
-        self.screen.event(&event)?;
+        self.screen.refresh()?;
         self.events.push(event);
         Ok(())
     }

@@ -1,23 +1,22 @@
 //! The steps of the demo. Each fails if the expected event does not happen.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, bail, ensure};
-use tokio::time::{Instant, MissedTickBehavior};
 
 use super::stage::{AGENTS, MOVED, Stage, ZONE};
-use crate::api::wire::{EventKind, EventLine, unix_nanos};
+use super::table::print;
+use crate::api::wire::{EventKind, EventLine, StatusReport, unix_nanos};
 
-/// The time limits of the steps. The limit of the whole demo is in `demo`.
-const READY: Duration = Duration::from_secs(8);
-const FORMED: Duration = Duration::from_secs(16);
-const DETECTED: Duration = Duration::from_secs(18);
-const RESTARTED: Duration = Duration::from_secs(9);
-const CUT: Duration = Duration::from_secs(18);
-const HEALED: Duration = Duration::from_secs(12);
-const LEFT: Duration = Duration::from_secs(4);
+/// The time to read the title of a step before it runs, and its result afterwards.
+const READING_TIME: Duration = Duration::from_secs(2);
+
+/// How often the demo asks an agent for its status while it waits for a change.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The number of lifelines that each agent opens in a cluster of five.
+const LIFELINES: u64 = 3;
 
 /// The agent that is killed, and the agent that leaves.
 const VICTIM: usize = 2;
@@ -30,27 +29,27 @@ const ALL: [usize; AGENTS] = [0, 1, 2, 3, 4];
 
 /// Runs all steps.
 pub(super) async fn play(stage: &mut Stage) -> anyhow::Result<()> {
-    stage.screen.say(&format!(
-        "a DNS server in this process serves {ZONE} at {} over UDP and TCP; it has no names yet",
-        stage.dns.addr
+    print(&format!(
+        "This demo runs five agents on loopback, and a DNS server for {ZONE}.\n\
+         Each row of a table shows how one agent sees the others.\n"
     ))?;
     start(stage).await.context("starting the agents")?;
     let formed = form(stage).await.context("forming the cluster")?;
-    let detected = crash(stage).await.context("noticing the crash")?;
-    let back = restart(stage).await.context("taking the restarted node back")?;
-    let cut = partition(stage).await.context("cutting the cluster in two")?;
-    let healed = heal(stage).await.context("healing the cut")?;
-    let left = leave(stage).await.context("leaving")?;
-    stage.screen.title("Everything happened:")?;
+    let detected = crash(stage).await.context("detecting the crash")?;
+    let back = restart(stage).await.context("restarting the crashed agent")?;
+    let cut = partition(stage).await.context("partitioning the cluster")?;
+    let healed = heal(stage).await.context("healing the partition")?;
+    let left = leave(stage).await.context("leaving the cluster")?;
+    stage.screen.title("Summary")?;
     for (what, took) in [
-        ("from the first DNS record to five whole views", formed),
-        ("from SIGKILL to the last survivor's \"down\"", detected),
-        ("from the restart to the last \"up\"", back),
-        ("from the cut to two separate clusters", cut),
-        ("from the end of the cut to one cluster again", healed),
-        ("from `leave` to the last \"left\"", left),
+        ("to form a cluster from DNS", formed),
+        ("to detect a crash", detected),
+        ("to rejoin at a new address", back),
+        ("to detect a partition", cut),
+        ("to heal the partition", healed),
+        ("to announce a leave", left),
     ] {
-        stage.screen.note(&format!("{:>9}  {what}", short(took)))?;
+        print(&format!("{:>10}  {what}\n", short(took)))?;
     }
     Ok(())
 }
@@ -59,106 +58,66 @@ pub(super) async fn play(stage: &mut Stage) -> anyhow::Result<()> {
 async fn start(stage: &mut Stage) -> anyhow::Result<()> {
     stage
         .screen
-        .title("1. Five agents start. All that they know is a name, which has no records yet.")?;
+        .begin_step("1. Five agents start. Their only seed is a DNS name without records.")?;
+    let mut pids = Vec::new();
     for n in ALL {
         stage.start(n, n)?;
-        let agent = &stage.agents[n];
-        stage.screen.say(&format!(
-            "{}: pid {}, listens at {}, seed {}",
-            agent.name,
-            agent.pid(),
-            joined(&agent.addrs),
-            agent.seed
-        ))?;
+        pids.push(stage.agents[n].pid().to_string());
     }
-    if !stage.net.has_v6 {
-        stage.screen.say("this host has no IPv6: no AAAA records")?;
-    }
-    stage
-        .until("five agents are ready", READY, |stage| count(stage, &EventKind::Ready) == AGENTS)
-        .await?;
-    for n in ALL {
-        // The name of the zone exists, so DNS answers "no data" for it and "no such name" for the
-        // others.
-        let answer = seed_status(stage, n, &["no_such_name", "no_data"]).await?;
-        stage.screen.say(&format!("{} asked DNS: {answer}", stage.agents[n].name))?;
-    }
-    Ok(())
-}
-
-/// Waits until the seed of an agent has one of the `wanted` results, and returns it as text.
-async fn seed_status(stage: &Stage, n: usize, wanted: &[&str]) -> anyhow::Result<String> {
-    let client = stage.agents[n].client()?;
-    let end = Instant::now() + READY;
-    let mut ticks = tokio::time::interval(Duration::from_millis(50));
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        let seeds = client.status().await?.seeds;
-        let seed = seeds.first().context("an agent has a seed")?;
-        if wanted.contains(&seed.last.as_str()) {
-            return Ok(format!("{}: {}", seed.source, seed.detail));
-        }
-        ensure!(Instant::now() < end, "DNS said {}, not {wanted:?}", seed.last);
-        ticks.tick().await;
-    }
+    stage.until(|stage| count(stage, &EventKind::Ready) == AGENTS).await?;
+    // The name of the zone exists, so DNS answers "no data" for it and "no such name" for the
+    // others.
+    until_status(stage, |status| {
+        status.seeds.iter().any(|seed| seed.last == "no_such_name" || seed.last == "no_data")
+    })
+    .await?;
+    end_step(stage, &format!("Each agent is alone. Process IDs: {}.", pids.join(", "))).await
 }
 
 async fn form(stage: &mut Stage) -> anyhow::Result<f64> {
-    let step = Step::begin(
-        stage,
-        "2. The records appear. The agents ask again by themselves, and form a cluster.",
-    )?;
-    for entry in stage.publish() {
-        stage.screen.say(&entry.to_string())?;
-    }
-    stage.until_view(&ALL, FORMED).await?;
-    stage.screen.table()?;
+    let kinds = if stage.net.has_v6 { "SRV, A and AAAA" } else { "SRV and A" };
+    let title = format!("2. DNS gets {kinds} records. The agents find them when they retry.");
+    let step = Step::begin(stage, &title).await?;
+    stage.publish();
+    stage.until_view(&ALL).await?;
     let took = step.last_event(stage);
-    stage
-        .screen
-        .say(&format!("all five see all five, {} after the records appeared", short(took)))?;
+    // Without lifelines, the crash in the next step would only show at the next probe.
+    until_status(stage, |status| status.counters.get("lifelines_opened") >= Some(&LIFELINES))
+        .await?;
+    end_step(stage, &format!("All five see each other after {}.", short(took))).await?;
     Ok(took)
 }
 
 async fn crash(stage: &mut Stage) -> anyhow::Result<f64> {
     let name = stage.agents[VICTIM].name.clone();
-    let step =
-        Step::begin(stage, &format!("3. {name} is killed by SIGKILL: it cannot say goodbye."))?;
-    let pid = stage.agents[VICTIM].pid();
+    let title = format!("3. {name} is killed with SIGKILL, so it cannot tell anyone.");
+    let step = Step::begin(stage, &title).await?;
     stage.agents[VICTIM].kill().await?;
     stage.screen.rows[VICTIM].gone = Some("killed");
-    stage.screen.say(&format!("SIGKILL to pid {pid}, {name}"))?;
-    stage.until_view(&all_but(VICTIM), DETECTED).await?;
-    stage.screen.table()?;
-    let suspected = step
-        .events(stage)
-        .iter()
-        .find(|event| event.event == EventKind::Suspect && event.peer.as_ref() == Some(&name));
-    if let Some(event) = suspected {
-        let time = short(step.seconds_until(event));
-        stage.screen.say(&format!("first suspected by {} after {time}", event.node))?;
-    }
-    step.report(stage, "known to be down", EventKind::Down, &name)
+    stage.until_view(&all_but(VICTIM)).await?;
+    let took = step.last_report(stage, &EventKind::Down, &name)?;
+    end_step(stage, &format!("All four others detect the crash within {}.", short(took))).await?;
+    Ok(took)
 }
 
 async fn restart(stage: &mut Stage) -> anyhow::Result<f64> {
     let name = stage.agents[VICTIM].name.clone();
-    let title = format!("4. {name} starts again, at another address: a name is not an address.");
-    let step = Step::begin(stage, &title)?;
+    let title = format!("4. {name} restarts with the same name, at a new address.");
+    let step = Step::begin(stage, &title).await?;
+    let old = stage.agents[VICTIM].addrs[0].ip();
     stage.start(VICTIM, MOVED)?;
     stage.publish();
-    let addrs = joined(&stage.agents[VICTIM].addrs);
-    stage.screen.say(&format!("{name} listens at {addrs}; DNS says so too"))?;
-    stage.until_view(&ALL, RESTARTED).await?;
-    stage.screen.table()?;
-    step.report(stage, "up again", EventKind::Up, &name)
+    let new = stage.agents[VICTIM].addrs[0].ip();
+    stage.until_view(&ALL).await?;
+    let took = step.last_report(stage, &EventKind::Up, &name)?;
+    let result = format!("All see it at {new} instead of {old} after {}.", short(took));
+    end_step(stage, &result).await?;
+    Ok(took)
 }
 
 async fn partition(stage: &mut Stage) -> anyhow::Result<f64> {
-    let step = Step::begin(
-        stage,
-        "5. The cluster is cut in two: the agents drop all datagrams of the other side.",
-    )?;
+    let title = "5. A network partition cuts node1 and node2 off from the other three.";
+    let step = Step::begin(stage, title).await?;
     let [left, right] = SIDES;
     for (side, other) in [(left, right), (right, left)] {
         let mut addrs = Vec::new();
@@ -169,48 +128,57 @@ async fn partition(stage: &mut Stage) -> anyhow::Result<f64> {
             stage.agents[index].client()?.block(addrs.clone()).await?;
         }
     }
-    let [left, right] = SIDES.map(|side| {
-        let names: Vec<&str> = side.iter().map(|&n| stage.agents[n].name.as_str()).collect();
-        names.join(", ")
-    });
-    stage.screen.say(&format!("cut between {left} and {right}"))?;
     // Check both sides together: events of one side arrive while the other is not ready.
-    stage
-        .until("each side has given up the other", CUT, |stage| {
-            SIDES.iter().all(|side| stage.sees_exactly(side))
-        })
-        .await?;
-    stage.screen.table()?;
+    stage.until(|stage| SIDES.iter().all(|side| stage.sees_exactly(side))).await?;
     let took = step.last_event(stage);
-    stage.screen.say(&format!("each side is a cluster of its own after {}", short(took)))?;
+    end_step(stage, &format!("Each side reports the other down after {}.", short(took))).await?;
     Ok(took)
 }
 
 async fn heal(stage: &mut Stage) -> anyhow::Result<f64> {
-    let step = Step::begin(
-        stage,
-        "6. The cut ends. Nobody is told: nodes go on looking for those they lost.",
-    )?;
+    let title = "6. The partition ends. The agents keep retrying the members that they lost.";
+    let step = Step::begin(stage, title).await?;
     for agent in &stage.agents {
         agent.client()?.block(Vec::new()).await?;
     }
-    stage.until_view(&ALL, HEALED).await?;
-    stage.screen.table()?;
+    stage.until_view(&ALL).await?;
     let took = step.last_event(stage);
-    stage.screen.say(&format!("all five see all five again after {}", short(took)))?;
+    end_step(stage, &format!("All five see each other again after {}.", short(took))).await?;
     Ok(took)
 }
 
 async fn leave(stage: &mut Stage) -> anyhow::Result<f64> {
     let name = stage.agents[LEAVER].name.clone();
-    let title = format!("7. {name} leaves. That is no failure, and nobody calls it one.");
-    let step = Step::begin(stage, &title)?;
+    let step = Step::begin(stage, &format!("7. {name} leaves the cluster gracefully.")).await?;
     stage.agents[LEAVER].client()?.leave().await?;
     stage.screen.rows[LEAVER].gone = Some("left");
     stage.agents[LEAVER].wait().await?;
-    stage.until_view(&all_but(LEAVER), LEFT).await?;
-    stage.screen.table()?;
-    step.report(stage, "known to have left", EventKind::Left, &name)
+    stage.until_view(&all_but(LEAVER)).await?;
+    let took = step.last_report(stage, &EventKind::Left, &name)?;
+    let result =
+        format!("All four others know within {}, and none reports a failure.", short(took));
+    end_step(stage, &result).await?;
+    Ok(took)
+}
+
+/// Prints the result of a step, and leaves time to read it.
+async fn end_step(stage: &mut Stage, result: &str) -> anyhow::Result<()> {
+    stage.screen.end_step(result)?;
+    stage.pause(READING_TIME).await
+}
+
+/// Waits until the status of each agent has met a condition.
+async fn until_status(
+    stage: &mut Stage,
+    is_done: impl Fn(&StatusReport) -> bool,
+) -> anyhow::Result<()> {
+    for n in ALL {
+        let client = stage.agents[n].client()?;
+        while !is_done(&client.status().await?) {
+            stage.pause(POLL_INTERVAL).await?;
+        }
+    }
+    Ok(())
 }
 
 fn count(stage: &Stage, kind: &EventKind) -> usize {
@@ -221,11 +189,6 @@ fn all_but(absent: usize) -> Vec<usize> {
     ALL.into_iter().filter(|&n| n != absent).collect()
 }
 
-fn joined(addrs: &[SocketAddr]) -> String {
-    let addrs: Vec<String> = addrs.iter().map(ToString::to_string).collect();
-    addrs.join(" and ")
-}
-
 /// A step that has begun.
 struct Step {
     began: SystemTime,
@@ -234,9 +197,10 @@ struct Step {
 }
 
 impl Step {
-    /// Prints the title of the step.
-    fn begin(stage: &mut Stage, title: &str) -> std::io::Result<Self> {
-        stage.screen.title(title)?;
+    /// Prints the title of the step, and leaves time to read it.
+    async fn begin(stage: &mut Stage, title: &str) -> anyhow::Result<Self> {
+        stage.screen.begin_step(title)?;
+        stage.pause(READING_TIME).await?;
         Ok(Self { began: SystemTime::now(), before: stage.events.len() })
     }
 
@@ -254,35 +218,22 @@ impl Step {
         self.events(stage).iter().map(|event| self.seconds_until(event)).fold(0.0, f64::max)
     }
 
-    /// Prints when each other agent first reported `kind` about `peer`, and returns the time of the last one. Fails if one
-    /// did not, or if an agent that lives was reported as down.
-    fn report(
-        &self,
-        stage: &mut Stage,
-        what: &str,
-        kind: EventKind,
-        peer: &str,
-    ) -> anyhow::Result<f64> {
+    /// Returns after how many seconds all other agents have reported `kind` about `peer`. Fails if one did not, or if a
+    /// running agent was reported as down.
+    fn last_report(&self, stage: &Stage, kind: &EventKind, peer: &str) -> anyhow::Result<f64> {
         let mut times = BTreeMap::new();
         for event in self.events(stage) {
             let about = event.peer.as_deref().unwrap_or_default();
-            if event.event == kind && about == peer {
+            if event.event == *kind && about == peer {
                 times.entry(&event.node).or_insert_with(|| self.seconds_until(event));
             } else if event.event == EventKind::Down {
                 // All other agents live.
-                bail!("{} called {about} down, which lives", event.node);
+                bail!("{} reported {about} down, although it runs", event.node);
             }
         }
         let others = AGENTS - 1;
-        ensure!(times.len() == others, "{} of {others} have said so", times.len());
-        let mut list = Vec::new();
-        let mut last = 0.0_f64;
-        for (name, &seconds) in &times {
-            list.push(format!("{name} {}", short(seconds)));
-            last = last.max(seconds);
-        }
-        stage.screen.say(&format!("{what} after: {}", list.join(", ")))?;
-        Ok(last)
+        ensure!(times.len() == others, "{} of {others} agents have reported it", times.len());
+        Ok(times.into_values().fold(0.0, f64::max))
     }
 }
 

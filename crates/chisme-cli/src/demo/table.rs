@@ -1,11 +1,10 @@
 //! Prints the lines of the demo, and a table that shows how each agent sees the others.
 
 use std::io::{self, Write};
-use std::time::Instant;
 
 use chisme_terminal::{Cell, Table, stdout_has_colours, stdout_is_live};
 
-use crate::api::wire::{EventKind, EventLine};
+use crate::api::wire::EventKind;
 use crate::style;
 
 /// The status of one agent in the view of another. None if it is unknown there.
@@ -63,15 +62,14 @@ fn render(rows: &[Row], colours: bool) -> String {
     table.render()
 }
 
-/// The output of the demo: lines that scroll and, on a terminal, a table that stays below them.
+/// The output of the demo: a title, a table and a result for each step. On a terminal, the table changes while the step runs.
 pub(super) struct Screen {
     /// The rows of the table, one for each agent.
     pub(super) rows: Vec<Row>,
-    started: Instant,
     live: bool,
     colours: bool,
-    /// The number of lines that the table takes now.
-    drawn: usize,
+    /// The number of lines that the changing table takes on the terminal. None between steps, and without a terminal.
+    drawn: Option<usize>,
 }
 
 impl Screen {
@@ -82,68 +80,69 @@ impl Screen {
         for name in names {
             rows.push(Row { name, gone: Some("off"), view: vec![None; count] });
         }
-        let live = stdout_is_live();
-        let colours = stdout_has_colours();
-        Self { rows, started: Instant::now(), live, colours, drawn: 0 }
+        Self { rows, live: stdout_is_live(), colours: stdout_has_colours(), drawn: None }
     }
 
-    /// Prints the title of a step.
-    pub(super) fn title(&mut self, text: &str) -> io::Result<()> {
-        let text =
-            if self.colours { format!("\n\x1b[1m{text}\x1b[0m") } else { format!("\n{text}") };
-        self.note(&text)
-    }
-
-    /// Prints a line with the time since the start.
-    pub(super) fn say(&mut self, text: &str) -> io::Result<()> {
-        self.note(&format!("{:6.2} s  {text}", self.started.elapsed().as_secs_f64()))
-    }
-
-    /// Shows an event. On a terminal it only updates the table, because there are about a hundred
-    /// events in a few seconds.
-    pub(super) fn event(&mut self, event: &EventLine) -> io::Result<()> {
-        if self.live {
-            return self.note("");
+    /// Prints a title, after an empty line.
+    pub(super) fn title(&self, text: &str) -> io::Result<()> {
+        if self.colours {
+            return print(&format!("\n\x1b[1m{text}\x1b[0m\n"));
         }
-        let name = style::event(&event.event, self.colours);
-        let peer = event.peer.as_deref().unwrap_or_default();
-        self.say(&format!("{}: {name} {peer}, {} up", event.node, event.n))
+        print(&format!("\n{text}\n"))
     }
 
-    /// Prints the table among the lines. On a terminal it only updates the table below.
-    pub(super) fn table(&mut self) -> io::Result<()> {
+    /// Prints the title of a step. On a terminal, the table follows.
+    pub(super) fn begin_step(&mut self, title: &str) -> io::Result<()> {
+        self.title(title)?;
         if self.live {
-            return self.note("");
+            self.drawn = Some(0);
         }
-        self.note(&indented(&render(&self.rows, self.colours)))
+        self.refresh()
     }
 
-    /// Prints lines without a time, and on a terminal the table below them.
-    pub(super) fn note(&mut self, text: &str) -> io::Result<()> {
-        let mut whole = String::new();
-        if self.drawn > 0 {
+    /// Draws the table again, if a terminal shows a running step.
+    pub(super) fn refresh(&mut self) -> io::Result<()> {
+        let Some(drawn) = self.drawn else { return Ok(()) };
+        let mut text = String::new();
+        if drawn > 0 {
             // Move the cursor to the start of the table and clear everything below.
-            whole.push_str(&format!("\x1b[{}A\r\x1b[J", self.drawn));
+            text.push_str(&format!("\x1b[{drawn}A\r\x1b[J"));
         }
-        if !text.is_empty() {
-            whole.push_str(text);
-            whole.push('\n');
-        }
+        let table = self.table();
+        self.drawn = Some(table.lines().count());
+        // Turn off line wrapping while writing the table, so that `drawn` is right on a narrow
+        // terminal.
+        text.push_str(&format!("\x1b[?7l{table}\x1b[?7h"));
+        print(&text)
+    }
+
+    /// Prints the final table of a step, and its result.
+    pub(super) fn end_step(&mut self, result: &str) -> io::Result<()> {
         if self.live {
-            let table = format!("\n{}\n", indented(&render(&self.rows, self.colours)));
-            self.drawn = table.lines().count();
-            // Turn off line wrapping while writing the table, so that `drawn` is right on a narrow
-            // terminal.
-            whole.push_str(&format!("\x1b[?7l{table}\x1b[?7h"));
+            self.refresh()?;
+            self.drawn = None;
+        } else {
+            print(&self.table())?;
         }
-        let mut out = io::stdout().lock();
-        out.write_all(whole.as_bytes())?;
-        out.flush()
+        print(&format!("   {result}\n"))
+    }
+
+    /// Returns the indented table, between empty lines.
+    fn table(&self) -> String {
+        let mut text = String::from("\n");
+        for line in render(&self.rows, self.colours).lines() {
+            text.push_str(&format!("   {line}\n"));
+        }
+        text.push('\n');
+        text
     }
 }
 
-fn indented(text: &str) -> String {
-    text.lines().map(|line| format!("    {line}")).collect::<Vec<_>>().join("\n")
+/// Writes to stdout. Unlike `print!`, this returns an error if the reader has gone.
+pub(super) fn print(text: &str) -> io::Result<()> {
+    let mut out = io::stdout().lock();
+    out.write_all(text.as_bytes())?;
+    out.flush()
 }
 
 #[cfg(test)]
