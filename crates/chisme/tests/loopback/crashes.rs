@@ -163,7 +163,7 @@ fn expect_closed(node: &Cluster, first: &[u8]) {
     let mut stream = TcpStream::connect(node.local_addrs()[0]).expect("it listens");
     stream.set_read_timeout(Some(SOON)).expect("not zero");
     stream.write_all(first).expect("it is open");
-    match stream.read(&mut [0]) {
+    match stream.read_to_end(&mut Vec::new()) {
         Ok(0) => {}
         Err(error) if error.kind() == ErrorKind::ConnectionReset => {}
         other => panic!("a stranger gets no answer: {other:?}"),
