@@ -1,7 +1,7 @@
 //! A member is identified by its name. It can change its address, and another member can reuse the
 //! old address.
 
-use crate::harness::cluster::{DETECTION, NAME};
+use crate::harness::cluster::NAME;
 use crate::harness::{Cluster, Dns, Net, Spec, secs, until, whenever_until};
 
 #[test]
@@ -14,7 +14,7 @@ fn node_keeps_name_at_new_address() {
     cluster[2].crash();
     Cluster::publish(&net, &dns, &[1, 3, 4, 5]);
     cluster.replace(2, &Spec::named("n2").on(net.host(5)).dns(&dns).seeds(&[NAME]));
-    cluster.expect_complete(secs(15));
+    cluster.expect_complete();
     for number in [1, 3, 4] {
         expect_address(&cluster, number, &moved, &net.host(5).ip().to_string());
     }
@@ -27,7 +27,7 @@ fn running_node_follows_address_of_its_host() {
     Cluster::publish(&net, &dns, &[1, 2, 3]);
     let spec = |number| Cluster::spec(&net, &dns, number).bind("0.0.0.0:4747");
     let mut cluster = Cluster::of((1..=3).map(|number| spec(number).start()).collect());
-    cluster.expect_complete(secs(15));
+    cluster.expect_complete();
     let moved = cluster[3].name.clone();
 
     net.host(3).move_to(net.host(4).ip());
@@ -35,7 +35,7 @@ fn running_node_follows_address_of_its_host() {
     for number in [1, 2] {
         expect_address(&cluster, number, &moved, &address);
     }
-    cluster.expect_complete(secs(10));
+    cluster.expect_complete();
     let quiet = cluster[1].mark();
     whenever_until("the members stay up", secs(8), || {
         cluster[1].since_without_suspicions(quiet).is_empty()
@@ -54,10 +54,10 @@ fn reused_address_belongs_to_new_member() {
     cluster.replace(3, &heir);
     let heir = heir.name;
     for number in [1, 2, 4] {
-        cluster[number].expect("up", &heir, secs(10));
-        cluster[number].expect("down", &old, DETECTION);
+        cluster[number].expect("up", &heir);
+        cluster[number].expect("down", &old);
     }
-    cluster.expect_complete(secs(10));
+    cluster.expect_complete();
     for number in [1, 2, 4] {
         expect_address(&cluster, number, &heir, &net.host(3).ip().to_string());
         assert_eq!(cluster[number].count("down", &heir), 0, "the heir is healthy");
@@ -72,8 +72,8 @@ fn dual_stack_node_reaches_ipv4_node() {
     let both = Cluster::spec(&net, &dns, 1);
     let only_four = Cluster::spec(&net, &dns, 2).bind("0.0.0.0:4747").seeds(&[&four]);
     let mut cluster = Cluster::of(vec![both.start(), only_four.start()]);
-    cluster.expect_complete(secs(10));
-    until("the table names the address family", secs(2), || {
+    cluster.expect_complete();
+    until("the table names the address family", || {
         let members = cluster[1].run(&["members"]).expect_success();
         members.contains(&net.host(2).ip().to_string())
     });
@@ -81,7 +81,7 @@ fn dual_stack_node_reaches_ipv4_node() {
 
 #[track_caller]
 fn expect_address(cluster: &Cluster, number: usize, peer: &str, address: &str) {
-    until(&format!("{} has {peer} at {address}", cluster[number].name), secs(10), || {
+    until(&format!("{} has {peer} at {address}", cluster[number].name), || {
         let members = cluster[number].run(&["members"]).expect_success();
         members.lines().any(|line| line.contains(peer) && line.contains(address))
     });

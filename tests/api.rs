@@ -10,7 +10,6 @@ use serde_json::{Value, json};
 
 use crate::harness::cli::{CHISME, start};
 use crate::harness::http::Api;
-use crate::harness::wait::DEADLINE;
 use crate::harness::{Agent, Browser, Loopback, Net, Program, Run, Spec, chisme, secs, until};
 
 /// Starts an agent with the API at a port of its own address.
@@ -55,7 +54,7 @@ fn answers_match_their_description() {
     let loopback = Loopback::new();
     let (n1, _) = agent(&loopback, 1, &[]);
     let (_n2, _) = agent(&loopback, 2, &[]);
-    n1.expect("up", "n2@chisme.test", secs(10));
+    n1.expect("up", "n2@chisme.test");
     let api = Api::of(n1.dir());
     let description = api.get("/openapi.json").json();
     let as_json = |content: &Value| content["content"]["application/json"]["schema"].clone();
@@ -167,9 +166,9 @@ fn client_continues_after_its_last_event() {
     let seen = first.lines();
     drop(first);
     let (mut n2, _) = agent(&loopback, 2, &[]);
-    n1.expect("up", &n2.name, secs(10));
+    n1.expect("up", &n2.name);
     n2.leave();
-    n1.expect("left", "n2@chisme.test", secs(10));
+    n1.expect("left", "n2@chisme.test");
     let second = follow(&id.replace("id: ", "last-event-id: "));
     second.expect(r#""event":"left""#);
     let description = api.get("/openapi.json").json();
@@ -190,11 +189,11 @@ fn service_ends_with_its_lease() {
     let loopback = Loopback::new();
     let (n1, api) = agent(&loopback, 1, &["--http-write", "true"]);
     let (n2, other) = agent(&loopback, 2, &[]);
-    n1.expect("up", &n2.name, secs(10));
+    n1.expect("up", &n2.name);
     let count = |api: &Api| api.get("/v1/instances/job").json().as_array().map(Vec::len);
     let put = |offer: &str| api.send("PUT", "/v1/services/job", "", offer).status;
     assert_eq!(put(r#"{"port": 80, "ttl": "1h"}"#), 200);
-    until("the service is found on the other node", DEADLINE, || count(&other) == Some(1));
+    until("the service is found on the other node", || count(&other) == Some(1));
     assert_eq!(put(r#"{"port": 81, "ttl": "1h"}"#), 409);
 
     let short_lease = r#"{"port": 80, "ttl": "2s"}"#;
@@ -202,10 +201,10 @@ fn service_ends_with_its_lease() {
     std::thread::sleep(secs(1));
     let renewed = Instant::now();
     assert_eq!(put(short_lease), 200);
-    until("the service is gone", DEADLINE, || count(&api) == Some(0));
+    until("the service is gone", || count(&api) == Some(0));
     // A slow machine can only make this take longer.
     assert!(renewed.elapsed() >= secs(2), "the lease counts from its renewal");
-    until("the service is gone from the other node", DEADLINE, || count(&other) == Some(0));
+    until("the service is gone from the other node", || count(&other) == Some(0));
 }
 
 /// Programs with the same service, one of which dies without a word.
@@ -241,7 +240,7 @@ fn second_program_leaves_service_of_first() {
     let serve = ["python3", "-m", "http.server", "--bind", "127.0.0.1", "19044"];
     let serve = [&["run", "--service", "web:19044", "--"], &serve[..]].concat();
     let mut first = start(n1.dir(), &serve);
-    until("it runs", secs(10), || status() == "running");
+    until("it runs", || status() == "running");
 
     let mut refused = start(
         n1.dir(),
@@ -276,12 +275,12 @@ fn service_returns_to_restarted_agent() {
     };
     let mut n1 = start_agent(1);
     let hold = start(dir.path(), &["services", "register", "job", "--port", "80", "--hold"]);
-    until("it is registered", secs(5), is_registered);
+    until("it is registered", is_registered);
     let _n2 = start_agent(2);
     n1.crash();
     hold.expect("job is not registered: no agent");
     let _n1 = start_agent(1);
-    until("it is registered again", secs(10), is_registered);
+    until("it is registered again", is_registered);
 }
 
 #[test]
@@ -294,7 +293,7 @@ fn failing_service_leaves_full_record() {
     let check = json!({ "target": format!("exec:test -e {}", works.display()) });
     let offer = json!({ "port": 80, "check": check }).to_string();
     assert_eq!(api.send("PUT", "/v1/services/job", "", &offer).status, 200);
-    until("it runs", secs(10), || status() == "running");
+    until("it runs", || status() == "running");
     // Tags fill the record, so it has no room for the reason.
     let (mut tags, mut size) = (0, 4096);
     while size > 0 {
@@ -305,7 +304,7 @@ fn failing_service_leaves_full_record() {
         }
     }
     works.close().expect("removed");
-    until("the check takes it out", secs(10), || status() == "failing");
+    until("the check takes it out", || status() == "failing");
 }
 
 #[test]
@@ -316,7 +315,7 @@ fn service_is_registered_while_a_command_runs() {
     let start = |args: &[&str]| start(n1.dir(), args);
     let mut hold =
         start(&["--node", "n1", "services", "register", "job", "--port", "80", "--hold"]);
-    until("it is registered", secs(5), || status() == "running");
+    until("it is registered", || status() == "running");
     // A second agent does not confuse the command.
     let second =
         Spec::named("n2").bind(&loopback.at(2)).runtime_dir(n1.dir()).no_seeds().start_ready();
@@ -331,9 +330,9 @@ fn service_is_registered_while_a_command_runs() {
     let open_request = tempfile::NamedTempFile::new().expect("made").into_temp_path();
     let path = open_request.to_str().expect("a plain path");
     let mut run = start(&["run", "--service", "web:19043", "--", "sh", "-c", slow, path]);
-    until("it runs", secs(10), || status() == "running");
+    until("it runs", || status() == "running");
     run.signal(Signal::TERM);
-    until("it drains", secs(2), || status() == "draining");
+    until("it drains", || status() == "draining");
     open_request.close().expect("removed");
     assert_eq!(run.expect_end(), Some(3));
     assert_eq!(status(), Value::Null);
@@ -355,7 +354,7 @@ fn program_is_registered_while_it_works() {
     let loopback = Loopback::new();
     let (n1, api) = agent(&loopback, 1, &[]);
     let (n2, other) = agent(&loopback, 2, &[]);
-    n1.expect("up", &n2.name, secs(10));
+    n1.expect("up", &n2.name);
     let broken = tempfile::NamedTempFile::new().expect("made").into_temp_path();
     let server = format!("{}:9002", loopback.ip(1));
     let check = format!("http://{server}/");
@@ -368,20 +367,20 @@ fn program_is_registered_while_it_works() {
     };
     let mut program = start(n1.dir(), &[&options[..], &program].concat());
     program.expect("serving");
-    until("it fails at first", secs(10), || status() == "starting");
+    until("it fails at first", || status() == "starting");
     std::fs::remove_file(&broken).expect("it is there");
-    until("it runs", secs(10), || status() == "running");
+    until("it runs", || status() == "running");
     std::fs::write(&broken, "").expect("written");
-    until("the check takes it out, and tells why", DEADLINE, || {
+    until("the check takes it out, and tells why", || {
         let services = chisme(n2.dir(), &["services"]).expect_success();
         services.contains("failing") && services.contains("HTTP status 503")
     });
     std::fs::remove_file(&broken).expect("it is there");
-    until("it runs again", secs(10), || status() == "running");
+    until("it runs again", || status() == "running");
 
     program.signal(Signal::TERM);
     assert_eq!(program.expect_end(), Some(7), "the status of the program");
-    until("it is gone from the other node", secs(2), || status() == "none");
+    until("it is gone from the other node", || status() == "none");
     assert_eq!(api.get("/v1/services").json(), json!([]));
 }
 
@@ -398,21 +397,21 @@ fn python_service_is_found_and_gone_after_its_death() {
     let loopback = Loopback::new();
     let (n1, api) = agent(&loopback, 1, &["--http-write", "true"]);
     let (n2, other) = agent(&loopback, 2, &["--http-write", "true"]);
-    n1.expect("up", &n2.name, secs(10));
+    n1.expect("up", &n2.name);
     assert!(std::fs::read_to_string(SIDECAR).expect("the example").lines().count() < 40);
     let (first, second) = (sidecar(&api, 19041), sidecar(&other, 19042));
     first.expect("hello from 19042");
     second.expect("hello from 19041");
     let instances = |api: &Api| api.get("/v1/instances/hello").json().as_array().map(Vec::len);
-    until("all nodes have both instances", DEADLINE, || {
+    until("all nodes have both instances", || {
         (instances(&api), instances(&other)) == (Some(2), Some(2))
     });
     drop(first);
     let lines = second.lines().len();
-    until("it is gone from all nodes", secs(5), || {
+    until("it is gone from all nodes", || {
         (instances(&api), instances(&other)) == (Some(1), Some(1))
     });
-    until("the other instance goes on", secs(5), || second.lines().len() > lines + 3);
+    until("the other instance goes on", || second.lines().len() > lines + 3);
 }
 
 #[test]
@@ -421,7 +420,7 @@ fn wait_ends_when_the_cluster_is_complete() {
     let (n1, _) = agent(&loopback, 1, &[]);
     let args = ["wait", "--members", "2", "--service", "billing", "--timeout"];
     // On a busy machine the time may be up before the agent has answered.
-    until("the command tells what is missing", DEADLINE, || {
+    until("the command tells what is missing", || {
         let early = chisme(n1.dir(), &[&args[..], &["300ms"]].concat());
         assert_eq!(early.status, Some(1), "{early}");
         early.stderr.contains("1 of 2 members are up; no instance of billing")
@@ -443,7 +442,7 @@ fn page_shows_a_partition_while_it_lasts() {
         spec.seeds(&["10.77.0.1:4747"]).args(&["--http", "127.0.0.1:4780", "--preset", "fast"])
     };
     let agents = [1, 2, 3].map(|number| spec(number).start_ready());
-    agents[0].expect_view(&["n2@chisme.test", "n3@chisme.test"], secs(15));
+    agents[0].expect_view(&["n2@chisme.test", "n3@chisme.test"]);
     let shell = net.host(1).command("sh");
     let Some(mut browser) = Browser::open(shell, "http://127.0.0.1:4780/") else { return };
     browser.expect("n2@chisme.test");
@@ -453,17 +452,17 @@ fn page_shows_a_partition_while_it_lasts() {
         alerts.as_str().expect("text").contains(text)
     };
     let stranger = spec(4).cookie("a cookie of another cluster").start();
-    until("the page marks the wrong cookie", secs(20), || {
+    until("the page marks the wrong cookie", || {
         has_alert(&mut browser, "10.77.0.4 failed authentication (unknown_key): different cookie")
     });
     drop(stranger);
     net.partition(&[1], &[2, 3]);
     let is_marked = |browser: &mut Browser| has_alert(browser, "no member answers this node");
-    until("the page marks it", secs(20), || is_marked(&mut browser));
+    until("the page marks it", || is_marked(&mut browser));
     browser.expect("n2@chisme.test is down");
     net.heal();
     browser.expect("a member answers this node again");
-    until("the mark is gone", secs(20), || !is_marked(&mut browser));
+    until("the mark is gone", || !is_marked(&mut browser));
     assert_eq!(browser.errors(), [Value::Null; 0]);
 }
 

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 
 use crate::harness::loopback::default_port;
-use crate::harness::{Agent, Loopback, Spec, chisme, secs};
+use crate::harness::{Agent, Loopback, Spec, chisme};
 
 fn bare(arguments: &[&str]) -> Spec {
     Spec::plain("nobody").args(arguments)
@@ -173,7 +173,7 @@ fn new_cookie_file_is_private_and_works() {
     };
     let one = agent("n1@chisme.test", 1).no_seeds().start_ready();
     let two = agent("n2@chisme.test", 2).seeds(&[&loopback.at(1)]).start_ready();
-    one.expect_view(&[&two.name], secs(10));
+    one.expect_view(&[&two.name]);
     assert!(!one.log().contains("WARN"), "nothing to warn of: {}", one.log());
 }
 

@@ -18,12 +18,12 @@ fn node_rejoins_after_clock_was_set_back() {
     let Some(back) = displaced(two.clone(), "-1d") else { return };
 
     let mut before = two.start_ready();
-    one.expect_view(&[&before.name], secs(10));
+    one.expect_view(&[&before.name]);
     before.crash();
     let after = back.start_ready();
-    after.expect_view(&[&one.name], secs(10));
+    after.expect_view(&[&one.name]);
     expect_lives_in(&after, "a day ago");
-    one.expect_view(&[&after.name], secs(10));
+    one.expect_view(&[&after.name]);
     whenever_until("the new one is the one that stays", secs(12), || {
         one.view().contains(&after.name) && after.view().contains(&one.name)
     });
@@ -37,17 +37,17 @@ fn clock_off_by_year_has_no_effect() {
     let Some(past) = displaced(spec("past", 2), "-365d") else { return };
     let Some(future) = displaced(spec("future", 3), "+365d") else { return };
     let (past, future) = (past.start_ready(), future.start_ready());
-    now.expect_view(&[&past.name, &future.name], secs(10));
-    past.expect_view(&[&now.name, &future.name], secs(10));
-    future.expect_view(&[&now.name, &past.name], secs(10));
+    now.expect_view(&[&past.name, &future.name]);
+    past.expect_view(&[&now.name, &future.name]);
+    future.expect_view(&[&now.name, &past.name]);
     whenever_until("nobody is ever down", secs(10), || {
         [&now, &past, &future].iter().all(|agent| agent.view().len() == 2)
     });
     expect_lives_in(&past, "last year");
     let mut future = future;
     future.leave();
-    now.expect("left", &future.name, secs(5));
-    past.expect("left", &future.name, secs(5));
+    now.expect("left", &future.name);
+    past.expect("left", &future.name);
 }
 
 /// The agent is a day behind the command, as if the clock had been stepped since the agent started.
@@ -59,10 +59,10 @@ fn key_change_expects_restarting_member_after_clock_step() {
     let one = one.start_ready();
     expect_lives_in(&one, "yesterday");
     let mut two = Spec::named("n2").seeds(&[&loopback.at(1)]).bind(&loopback.at(2)).start_ready();
-    one.expect_view(&[&two.name], secs(10));
-    two.expect_view(&[&one.name], secs(10));
+    one.expect_view(&[&two.name]);
+    two.expect_view(&[&one.name]);
     two.leave();
-    one.expect("left", &two.name, secs(10));
+    one.expect("left", &two.name);
 
     let run = one.run(&["keys", "revoke", "--others"]);
     assert_eq!(run.status, Some(1), "{run}");

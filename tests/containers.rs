@@ -9,8 +9,8 @@ use serde_json::Value;
 use crate::harness::cli::CHISME;
 use crate::harness::http::Api;
 use crate::harness::run::clean;
-use crate::harness::wait::{DEADLINE, until_some};
-use crate::harness::{Program, Run, chisme, needs, secs, turn, until};
+use crate::harness::wait::until_some;
+use crate::harness::{Program, Run, chisme, needs, turn, until};
 
 /// The image that this test builds, and the one with the shared libraries of the test binary.
 const IMAGE: &str = "chisme-test";
@@ -121,7 +121,7 @@ impl Node {
     fn expect(&self, event: &str, peer: &str, since: SystemTime) -> Duration {
         let start = u64::try_from(since.duration_since(UNIX_EPOCH).expect("after 1970").as_nanos())
             .expect("before 2554");
-        until_some(&format!("{} sees {event} {peer}", self.name()), secs(30), || {
+        until_some(&format!("{} sees {event} {peer}", self.name()), || {
             let log = Command::new("docker").args(["logs", &self.id]).output().expect("it runs");
             let text = String::from_utf8(log.stdout).expect("text");
             let mut lines = text.lines().map(|line| -> Value {
@@ -137,7 +137,7 @@ impl Node {
 }
 
 fn expect_complete(nodes: &[Node]) {
-    until(&format!("{} containers know each other", nodes.len()), secs(60), || {
+    until(&format!("{} containers know each other", nodes.len()), || {
         nodes.iter().all(|node| node.alive() == nodes.len() as u64)
     });
 }
@@ -163,7 +163,7 @@ fn containers_form_cluster_and_survive_faults() {
     assert_eq!(Api::Tcp(port.lines().next().expect("a port").to_owned()).get("/ready").status, 200);
 
     let services = [0, 1].map(|n| nodes[n].start_service());
-    until("all know both services", secs(10), || nodes.iter().all(|node| node.services() == 2));
+    until("all know both services", || nodes.iter().all(|node| node.services() == 2));
     services.iter().for_each(|service| {
         service.expect("hello from 8000");
     });
@@ -173,7 +173,7 @@ fn containers_form_cluster_and_survive_faults() {
     let host = nodes[0].name();
     let forgotten =
         nodes[1..].iter().map(|node| node.expect("updated", &host, since)).max().expect("others");
-    until("all know one service", DEADLINE, || nodes.iter().all(|node| node.services() == 1));
+    until("all know one service", || nodes.iter().all(|node| node.services() == 1));
 
     let killed = nodes.pop().expect("five");
     let since = SystemTime::now();
@@ -229,11 +229,11 @@ fn process_1_collects_orphans() {
     command.arg("--runtime-dir").arg(folder.path().join("run")).arg("--config").arg(&config);
     clean(&mut command).env("CHISME_COOKIE", "5a".repeat(32));
     let _agent = Program::start(&mut command);
-    until("twelve checks have run", secs(20), || {
+    until("twelve checks have run", || {
         std::fs::read_to_string(&checks).is_ok_and(|lines| lines.lines().count() >= 12)
     });
     // If nobody collected them, their number would only grow.
-    until("the orphans are collected", DEADLINE, || {
+    until("the orphans are collected", || {
         let processes = std::fs::read_dir("/proc").expect("there").filter_map(Result::ok);
         let zombies = processes.filter(|entry| {
             let stat = std::fs::read_to_string(entry.path().join("stat")).unwrap_or_default();

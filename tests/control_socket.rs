@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
 
-use crate::harness::{Loopback, Spec, chisme, secs, until};
+use crate::harness::{Loopback, Spec, chisme, until};
 
 fn socket_in(dir: &Path) -> PathBuf {
     let entries = std::fs::read_dir(dir).expect("the runtime directory");
@@ -38,9 +38,9 @@ fn misbehaving_client_does_not_affect_others() {
     assert!(works(), "others are served while half a request waits");
 
     let crowd: Vec<_> = (0..200).filter_map(|_| UnixStream::connect(&socket).ok()).collect();
-    until("others are served although many clients connect and send nothing", secs(30), works);
+    until("others are served although many clients connect and send nothing", works);
     drop(crowd);
-    until("and still when they are gone", secs(5), works);
+    until("and still when they are gone", works);
     assert!(agent.is_running());
     assert!(agent.changes().len() == 1, "none of that is an event: {agent:?}");
 }
@@ -62,11 +62,9 @@ fn client_that_never_reads_blocks_nothing() {
     for round in 0..5 {
         let two = Spec::named("n2").seeds(&[&loopback.at(1)]).bind(&loopback.at(2));
         let mut two = two.start_ready();
-        until(&format!("visit {round} is seen"), secs(10), || {
-            agent.count("up", &two.name) == round + 1
-        });
+        until(&format!("visit {round} is seen"), || agent.count("up", &two.name) == round + 1);
         two.leave();
-        until("its end is seen", secs(10), || agent.count("left", &two.name) == round + 1);
+        until("its end is seen", || agent.count("left", &two.name) == round + 1);
     }
     assert!(chisme(dir.path(), &["nodes"]).expect_success().is_empty());
     drop(deaf);

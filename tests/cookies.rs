@@ -10,7 +10,7 @@ use tempfile::TempDir;
 use crate::harness::cli::CHISME;
 use crate::harness::run::clean;
 use crate::harness::wait::until_some;
-use crate::harness::{Program, Run, Spec, secs, write_private};
+use crate::harness::{Program, Run, Spec, write_private};
 
 const WARNING: &str = "was not made by `chisme cookie`";
 
@@ -37,7 +37,7 @@ fn erlang_cookie_is_named_and_gets_a_warning() {
     assert!(checked.stdout.contains("cookie file ~/.erlang.cookie"), "{checked}");
     assert!(checked.succeeded() && checked.stderr.contains(&warning), "{checked}");
     let agent = agent_at_home(home.path()).start_ready();
-    agent.expect_log(&["using the cookie from cookie file ~/.erlang.cookie", &warning], secs(10));
+    agent.expect_log(&["using the cookie from cookie file ~/.erlang.cookie", &warning]);
     assert!(!format!("{checked}{}", agent.log()).contains(ERLANG));
 }
 
@@ -60,7 +60,7 @@ fn long_password_gets_a_warning_wherever_it_is_read() {
     let agent = agent.start_ready();
     write_private(&config, &format!("accept_cookie_file = '{weak}'\n"));
     agent.signal(Signal::HUP);
-    agent.expect_log(&[&warning], secs(10));
+    agent.expect_log(&[&warning]);
     let rotated = agent.run(&["keys", "rotate", "--cookie-file", weak]);
     assert!(rotated.succeeded() && rotated.stderr.contains(&warning), "{rotated}");
 }
@@ -75,7 +75,7 @@ fn generated_and_rotated_cookies_get_no_warning() {
         let checked = at_home(home.path(), &["check", "--sname", "n1"]);
         assert!(checked.succeeded() && checked.stderr.is_empty(), "{checked}");
         let agent = agent_at_home(home.path()).start_ready();
-        agent.expect_log(&["from cookie file ~/.chisme.cookie", "is ready"], secs(10));
+        agent.expect_log(&["from cookie file ~/.chisme.cookie", "is ready"]);
         let rotated = agent.run(&["keys", "rotate"]);
         assert!(rotated.succeeded() && rotated.stderr.is_empty(), "{rotated}");
         assert!(!agent.log().contains(WARNING), "{agent:?}");
@@ -94,8 +94,7 @@ fn child_processes_do_not_inherit_the_cookie() {
         let mut command = Command::new(CHISME);
         command.env("CHISME_RUNTIME_DIR", agent.dir()).env("CHISME_COOKIE", "hunter2");
         let _parent = Program::start(command.args(arguments));
-        let inherited =
-            until_some("the child has run", secs(10), || fs::read_to_string(&seen).ok());
+        let inherited = until_some("the child has run", || fs::read_to_string(&seen).ok());
         assert!(inherited.contains("CHISME_RUNTIME_DIR="), "{arguments:?}: {inherited}");
         assert!(!inherited.contains("hunter2"), "{arguments:?} passes the cookie on");
         fs::remove_file(&seen).expect("it is there");

@@ -77,10 +77,9 @@ impl Running {
 
     /// Waits until the demo and all its agents have ended.
     fn expect_end(mut self) -> ExitStatus {
-        let status = until_some("the demo has ended", secs(10), || {
-            self.demo.try_wait().expect("it is our child")
-        });
-        until("no agent is left", secs(10), || !self.agents.iter().any(|&pid| lives(pid)));
+        let status =
+            until_some("the demo has ended", || self.demo.try_wait().expect("it is our child"));
+        until("no agent is left", || !self.agents.iter().any(|&pid| lives(pid)));
         status
     }
 }

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 
 use crate::harness::http::{Answer, Api};
 use crate::harness::wait::until_some;
-use crate::harness::{Agent, Loopback, Program, Spec, needs, secs, until};
+use crate::harness::{Agent, Loopback, Program, Spec, needs, until};
 
 /// Starts agents with the API at port 4780 of their addresses. Each registers its API as the service `agent`.
 fn agents(loopback: &Loopback, count: u8) -> Vec<Agent> {
@@ -91,13 +91,13 @@ fn follow_agents(program: &Path, way: &str, arguments: &[&str]) -> Value {
         command.arg(argument.replace("ADDR", &addr));
     }
     let _running = Program::start(&mut command);
-    until("the program listens", secs(20), || TcpStream::connect(&addr).is_ok());
+    until("the program listens", || TcpStream::connect(&addr).is_ok());
     let program = Api::Tcp(addr);
 
     let expect = |last: u8| {
         let wanted: BTreeSet<_> =
             (1..=last).map(|number| format!("{}:4780", loopback.ip(number))).collect();
-        until_some(&format!("{wanted:?} are scraped"), secs(30), || {
+        until_some(&format!("{wanted:?} are scraped"), || {
             let targets = targets(&program);
             targets.keys().eq(&wanted).then_some(targets)
         })
@@ -146,7 +146,7 @@ fn consul_client_finds_services() {
     });
     put(&agents[1], "/v1/services/web", &offer);
     put(&agents[1], "/v1/tags", &json!({ "zone": "eu-1" }));
-    until("both agents and the service are found", secs(10), || {
+    until("both agents and the service are found", || {
         let services = api.get("/v1/catalog/services").json();
         services == json!({ "agent": [], "web": ["primary", "traefik.enable=true", "version=2.3"] })
             && rows(&api.get("/v1/health/service/agent?passing")) == 2

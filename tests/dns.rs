@@ -8,7 +8,7 @@ use std::process::Command;
 use tempfile::TempDir;
 
 use crate::harness::wait::DEADLINE;
-use crate::harness::{Agent, Loopback, Program, Run, Spec, chisme, needs, secs, until};
+use crate::harness::{Agent, Loopback, Program, Run, Spec, chisme, needs, until};
 
 const BILLING: &str = "billing.service.chisme.internal";
 
@@ -37,7 +37,7 @@ impl Place {
             agents.push(agent);
         }
         let place = Self { loopback, agents, port };
-        until("DNS has both instances", secs(10), || place.instances() == 2);
+        until("DNS has both instances", || place.instances() == 2);
         place
     }
 
@@ -88,7 +88,7 @@ fn dig_and_dnsmasq_find_services() {
     command.args(["--keep-in-foreground", "--conf-file=/dev/null", "--no-resolv", "--no-hosts"]);
     command.args(["--bind-interfaces", "--port=5353", "--user=", "--group=", "--pid-file="]);
     let _dnsmasq = Program::start(command.args(["--log-facility=-", &server, &listen]));
-    until("dnsmasq listens", secs(10), || TcpStream::connect((place.loopback.ip(9), 5353)).is_ok());
+    until("dnsmasq listens", || TcpStream::connect((place.loopback.ip(9), 5353)).is_ok());
     for (at, port) in [(place.ip(1), 8600), (place.ip(9), 5353)] {
         let both = [place.ip(2), place.ip(3)];
         assert_eq!(dig(&at, port, &[BILLING]), both);
@@ -99,7 +99,7 @@ fn dig_and_dnsmasq_find_services() {
     }
     // dnsmasq must not remember the answer.
     place.agents[1].run(&["services", "drain", "billing"]).expect_success();
-    until("the agent knows it", secs(5), || place.instances() == 1);
+    until("the agent knows it", || place.instances() == 1);
     assert_eq!(dig(&place.ip(9), 5353, &[BILLING]), [place.ip(3)]);
 }
 
@@ -152,12 +152,12 @@ fn haproxy_follows_a_service() {
         client.read_exact(&mut answer).ok()?;
         Some(answer[0])
     };
-    until("both instances get requests", secs(15), || {
+    until("both instances get requests", || {
         let hosts = [call(), call(), call(), call()];
         hosts.contains(&Some(2)) && hosts.contains(&Some(3))
     });
     place.agents[1].run(&["services", "drain", "billing"]).expect_success();
-    until("only the other one gets requests", secs(10), || (0..8).all(|_| call() == Some(3)));
+    until("only the other one gets requests", || (0..8).all(|_| call() == Some(3)));
 }
 
 /// `measure/dns.py` measures how soon.
@@ -169,9 +169,9 @@ fn instances_that_have_ended_are_not_in_answers() {
     let service = ["services", "register", "billing", "--port", "9000", "--check", &check];
     place.agents[1].run(&service).expect_success();
     place.agents[2].crash();
-    until("the killed one is gone", secs(2), || place.instances() == 1);
+    until("the killed one is gone", || place.instances() == 1);
     drop(sign);
-    until("the failing one is gone", secs(6), || place.instances() == 0);
+    until("the failing one is gone", || place.instances() == 0);
 }
 
 #[test]
@@ -195,7 +195,7 @@ fn wrong_dns_settings_are_rejected() {
     drop(taken);
 
     let agent = spec.env("CHISME_DNS", &at).args(&["--dns-domain", "Consul."]).start_ready();
-    agent.expect_log(&["DNS answers for consul are at", &at], secs(5));
+    agent.expect_log(&["DNS answers for consul are at", &at]);
     for name in ["shop/billing", "mail"] {
         chisme(agent.dir(), &["services", "register", name, "--port", "1"]).expect_success();
     }

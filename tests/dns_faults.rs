@@ -4,7 +4,6 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use crate::harness::cluster::NAME;
-use crate::harness::wait::DEADLINE;
 use crate::harness::{Cluster, Dns, Net, secs, until, whenever_until};
 
 #[test]
@@ -20,7 +19,7 @@ fn missing_name_server_only_delays_start() {
         cluster.agents().iter().all(|agent| agent.view().is_empty())
     });
     dns.resume();
-    cluster.expect_complete(secs(30));
+    cluster.expect_complete();
 }
 
 #[test]
@@ -31,16 +30,16 @@ fn nodes_join_when_dns_name_appears() {
         (1..=2).map(|number| Cluster::spec(&net, &dns, number).start()).collect();
     for agent in &mut agents {
         agent.expect_ready();
-        until("the status says that the name does not exist", secs(10), || {
+        until("the status says that the name does not exist", || {
             agent.status()["seeds"].to_string().contains("no_such_name")
         });
     }
     let warnings =
         |log: &str| log.lines().filter(|line| line.contains(NAME) && line.contains("WARN")).count();
-    until("it is a warning", DEADLINE, || warnings(&agents[0].log()) > 0);
+    until("it is a warning", || warnings(&agents[0].log()) > 0);
     whenever_until("it is a warning, once", secs(5), || warnings(&agents[0].log()) == 1);
     Cluster::publish(&net, &dns, &[1, 2]);
-    Cluster::of(agents).expect_complete(secs(30));
+    Cluster::of(agents).expect_complete();
 }
 
 #[test]
@@ -63,7 +62,7 @@ fn wrong_dns_addresses_do_no_harm() {
     dns.publish(&[(NAME, &lies)]);
     let mut cluster =
         Cluster::of((1..=3).map(|number| Cluster::spec(&net, &dns, number).start()).collect());
-    cluster.expect_complete(secs(15));
+    cluster.expect_complete();
     let marks = cluster.marks();
     whenever_until("lies change nothing", secs(6), || cluster.is_unchanged_since(&marks));
     assert!(
@@ -83,7 +82,7 @@ fn empty_dns_answer_removes_no_member() {
     for agent in cluster.agents() {
         agent.signal(rustix::process::Signal::HUP);
     }
-    until("the status shows what DNS said", secs(10), || {
+    until("the status shows what DNS said", || {
         cluster.agents().iter().all(|agent| agent.status()["seeds"].to_string().contains("no_data"))
     });
     whenever_until("nobody is removed", secs(5), || cluster.is_unchanged_since(&marks));
@@ -104,7 +103,7 @@ fn unstable_name_server_does_no_harm() {
         Cluster::publish(&net, &dns, &[2, 3]);
         Cluster::publish(&net, &dns, &[1, 2, 3]);
     }
-    cluster.expect_complete(secs(30));
+    cluster.expect_complete();
     for agent in cluster.agents() {
         assert!(!agent.changes().iter().any(|change| change.event == "down"), "{agent:?}");
     }

@@ -9,7 +9,7 @@ use tempfile::TempDir;
 use crate::harness::http::Api;
 use crate::harness::loopback::default_port;
 use crate::harness::wait::until_some;
-use crate::harness::{Program, Spec, secs, until};
+use crate::harness::{Program, Spec, until};
 
 /// The first node of each test takes this address. Nobody knows which node that is, so it is the seed of all.
 const FIRST: &str = "127.0.0.1:4747";
@@ -43,7 +43,7 @@ fn job_moves_when_its_node_freezes() {
     let nodes = ["a@127.0.0.1", "b@127.0.0.1", "c@127.0.0.1"];
     let nodes = nodes.map(|name| example("singleton", &[store, name, FIRST]));
     let leader = |token: &str| {
-        until_some(&format!("a leader {token}"), secs(30), || {
+        until_some(&format!("a leader {token}"), || {
             nodes.iter().find(|node| node.lines().iter().any(|line| line.ends_with(token)))
         })
     };
@@ -93,7 +93,7 @@ fn http_service_redirects_to_owner() {
         (service, Api::Tcp(format!("127.0.0.1:{port}")))
     });
     let get = |service: usize, path: &str| services[service].1.send("GET", path, "", "");
-    until("both know each other and are ready", secs(30), || {
+    until("both know each other and are ready", || {
         (0..2).all(|service| {
             get(service, "/peers").body == r#"["web-19021@127.0.0.1","web-19022@127.0.0.1"]"#
                 && get(service, "/ready").status == 200
@@ -103,7 +103,7 @@ fn http_service_redirects_to_owner() {
         let path = format!("/customers/{id}");
         [0, 1].map(|service| get(service, &path))
     };
-    until("each customer has one owner", secs(30), || {
+    until("each customer has one owner", || {
         (0..20).all(|id| {
             let mut answers = ask(id).map(|answer| answer.status);
             answers.sort();
@@ -172,7 +172,7 @@ fn cache_is_right_after_its_node_was_frozen() {
     c.expect("has 3 values, 0 outdated");
     c.signal(Signal::STOP);
     let mark = a.lines().len();
-    until("the others have changed their values", secs(30), || a.lines().len() > mark + 5);
+    until("the others have changed their values", || a.lines().len() > mark + 5);
     c.signal(Signal::CONT);
     let mark = c.lines().len();
     c.expect_after(mark + 2, "has 3 values, 0 outdated");
@@ -198,9 +198,9 @@ fn examples_leave_on_sigterm() {
     ] {
         let mut program = example(name, arguments);
         let member = format!("{name}@127.0.0.1");
-        agent.expect("up", &member, secs(10));
+        agent.expect("up", &member);
         program.signal(Signal::TERM);
-        agent.expect("left", &member, secs(5));
+        agent.expect("left", &member);
         assert_eq!(program.expect_end(), Some(0));
     }
 }

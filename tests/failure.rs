@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 
-use crate::harness::wait::DEADLINE;
 use crate::harness::{Cluster, Dns, Loopback, Net, Spec, secs, until, whenever_until};
 
 #[test]
@@ -20,7 +19,7 @@ fn all_members_notice_crash_and_restart() {
     cluster[3].crash();
     cluster.expect_all("down", &victim, &marks);
     cluster.replace(3, &spec);
-    cluster.expect_complete(secs(15));
+    cluster.expect_complete();
     for (name, changes) in cluster.changes_since(&marks) {
         if name != victim {
             assert_eq!(changes, [format!("down {victim}"), format!("up {victim}")], "{name}");
@@ -41,7 +40,7 @@ fn restart_replaces_old_process() {
     cluster.expect_all("up", &spec.name, &marks);
     let names = cluster.names();
     cluster[2].expect_ready();
-    cluster.expect_views(&names, secs(5));
+    cluster.expect_views(&names);
     let members = cluster[1].run(&["members"]).expect_success();
     assert!(members.contains(&cluster[2].name), "{members}");
 }
@@ -92,7 +91,7 @@ fn frozen_node_behind_firewall_is_down_until_it_resumes() {
     cluster.expect_dead_host(&sleeper, &marks);
     cluster[4].thaw();
     let names = cluster.names();
-    cluster.expect_views(&names, secs(20));
+    cluster.expect_views(&names);
     for (name, changes) in cluster.changes_since(&marks) {
         if name == sleeper {
             assert_eq!(changes, [""; 0], "the view of the frozen node did not change");
@@ -128,7 +127,7 @@ fn leaving_node_is_never_down() {
     cluster.expect_all("left", &first, &marks);
     let second = cluster[5].name.clone();
     let out = cluster[5].run(&["leave"]).expect_success();
-    assert_eq!(cluster[5].expect_end(secs(5)), Some(0), "{out}");
+    assert_eq!(cluster[5].expect_end(), Some(0), "{out}");
     cluster.agents_mut().truncate(5);
     cluster.expect_all("left", &second, &marks);
     cluster.agents_mut().truncate(4);
@@ -137,7 +136,7 @@ fn leaving_node_is_never_down() {
     while cluster.agents().len() > 1 {
         let mut last = cluster.agents_mut().pop().expect("more than one");
         last.leave();
-        cluster[1].expect("left", &last.name, secs(3));
+        cluster[1].expect("left", &last.name);
     }
     whenever_until("no leave turns into a failure", secs(8), || {
         !cluster[1].changes().iter().any(|change| change.event == "down")
@@ -148,21 +147,21 @@ fn leaving_node_is_never_down() {
 fn interrupt_twice(loopback: &Loopback, pause: Duration) -> Option<i32> {
     let mut one = Spec::named("n1").no_seeds().bind(&loopback.at(1)).start_ready();
     let two = Spec::named("n2").seeds(&[&loopback.at(1)]).bind(&loopback.at(2)).start_ready();
-    one.expect_view(&[&two.name], DEADLINE);
+    one.expect_view(&[&two.name]);
     // A node that leaves waits a second for the answer of this one.
     two.freeze();
     one.signal(Signal::INT);
-    one.expect_log(&["leaving the cluster"], DEADLINE);
+    one.expect_log(&["leaving the cluster"]);
     std::thread::sleep(pause);
     one.signal(Signal::INT);
-    one.expect_end(DEADLINE)
+    one.expect_end()
 }
 
 /// On a busy machine the second signal may come after the agent has left. Then the test tries again.
 #[test]
 fn second_ctrl_c_ends_agent_at_once() {
     let loopback = Loopback::new();
-    until("a second Ctrl-C ends an agent", DEADLINE, || {
+    until("a second Ctrl-C ends an agent", || {
         interrupt_twice(&loopback, Duration::from_millis(200)) == Some(130)
     });
 }
@@ -172,9 +171,7 @@ fn second_ctrl_c_ends_agent_at_once() {
 #[test]
 fn signals_in_quick_succession_count_as_one() {
     let loopback = Loopback::new();
-    until("an agent leaves gracefully", DEADLINE, || {
-        interrupt_twice(&loopback, Duration::ZERO) == Some(0)
-    });
+    until("an agent leaves gracefully", || interrupt_twice(&loopback, Duration::ZERO) == Some(0));
 }
 
 #[test]
@@ -186,7 +183,7 @@ fn rolling_restart_reports_no_failure() {
         let spec = cluster[number].spec().clone();
         cluster[number].leave();
         cluster.replace(number, &spec);
-        cluster.expect_complete(secs(15));
+        cluster.expect_complete();
     }
     for agent in cluster.agents() {
         let downs: Vec<_> =
@@ -203,11 +200,11 @@ fn cluster_survives_loss_of_first_members() {
     Cluster::publish(&net, &dns, &[1, 2, 3, 4, 5, 6]);
     let later = (4..=6).map(|number| Cluster::spec(&net, &dns, number).start());
     cluster.agents_mut().extend(later);
-    cluster.expect_complete(secs(15));
+    cluster.expect_complete();
     cluster.agents_mut().drain(..3).for_each(drop);
     let names = cluster.names();
-    cluster.expect_views(&names, secs(25));
-    until("`chisme nodes` lists the other two survivors", secs(2), || {
+    cluster.expect_views(&names);
+    until("`chisme nodes` lists the other two survivors", || {
         let nodes = cluster[1].run(&["nodes"]).expect_success();
         nodes.lines().count() == 2
     });

@@ -3,7 +3,6 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use crate::harness::cluster::NAME;
-use crate::harness::wait::DEADLINE;
 use crate::harness::{Cluster, Dns, Net, Spec, secs, turn, until, whenever_until};
 
 #[test]
@@ -11,7 +10,7 @@ fn three_nodes_join_through_a_records() {
     let Some(net) = Net::build(3) else { return };
     let dns = Dns::start(&net);
     let mut cluster = Cluster::from_dns(&net, &dns, 3);
-    cluster.expect_complete(secs(10));
+    cluster.expect_complete();
     for agent in cluster.agents() {
         let nodes = agent.run(&["nodes"]).expect_success();
         for name in cluster.names_without(&agent.name) {
@@ -28,7 +27,7 @@ fn seven_nodes_join_through_aaaa_records() {
     dns.publish(&[(NAME, &addresses)]);
     let agents = (1..=7).map(|number| Cluster::spec(&net, &dns, number).start());
     let mut cluster = Cluster::of(agents.collect());
-    cluster.expect_complete(secs(15));
+    cluster.expect_complete();
 }
 
 #[test]
@@ -42,10 +41,10 @@ fn nodes_with_one_address_family_join() {
         Cluster::spec(&net, &dns, number).bind("0.0.0.0:4747").cookie("another one, for IPv4")
     };
     let mut sixes = Cluster::of(vec![only_six(1).start(), only_six(2).start()]);
-    sixes.expect_complete(secs(10));
+    sixes.expect_complete();
     Cluster::publish(&net, &dns, &[3, 4]);
     let mut fours = Cluster::of(vec![only_four(3).start(), only_four(4).start()]);
-    fours.expect_complete(secs(10));
+    fours.expect_complete();
 }
 
 #[test]
@@ -64,7 +63,7 @@ fn srv_records_set_ports() {
         spec.bind(&at).seeds(&["_chisme._udp.cluster.test"]).start()
     });
     let mut cluster = Cluster::of(agents.collect());
-    cluster.expect_complete(secs(15));
+    cluster.expect_complete();
 }
 
 /// 32 records do not fit into a DNS answer over UDP, so this also tests DNS over TCP.
@@ -85,7 +84,7 @@ fn large_cluster_forms_and_detects_crash() {
         spec.bind(&format!("{address}:4747")).start()
     });
     let mut cluster = Cluster::of(agents.collect());
-    cluster.expect_complete(DEADLINE);
+    cluster.expect_complete();
 
     let marks = cluster.marks();
     cluster[17].crash();
@@ -100,7 +99,7 @@ fn large_cluster_forms_and_detects_crash() {
     let leaver = cluster[5].name.clone();
     cluster.agents_mut().retain(|agent| agent.name != leaver && agent.name != gone);
     for agent in cluster.agents() {
-        agent.expect("left", &leaver, secs(5));
+        agent.expect("left", &leaver);
     }
 }
 
@@ -114,10 +113,10 @@ fn clusters_on_same_network_stay_separate() {
     };
     let mut red = Cluster::of(vec![start(1, "red"), start(2, "red")]);
     let mut blue = Cluster::of(vec![start(3, "blue"), start(4, "blue")]);
-    red.expect_complete(secs(10));
-    blue.expect_complete(secs(10));
+    red.expect_complete();
+    blue.expect_complete();
     whenever_until("red and blue stay apart", secs(3), || {
         red.agents().iter().chain(blue.agents()).all(|agent| agent.view().len() == 1)
     });
-    until("red has rejected blue", DEADLINE, || red[1].counter("rejected_unknown_key") > 0);
+    until("red has rejected blue", || red[1].counter("rejected_unknown_key") > 0);
 }

@@ -5,8 +5,7 @@ use tempfile::TempDir;
 use crate::harness::cli::chisme_json;
 use crate::harness::loopback::default_port;
 use crate::harness::spec::short_hostname;
-use crate::harness::wait::DEADLINE;
-use crate::harness::{Agent, Dns, Loopback, Spec, chisme, secs, until};
+use crate::harness::{Agent, Dns, Loopback, Spec, chisme, until};
 
 /// Two terminals, no ports, and the cookie of the guide on the command line.
 #[test]
@@ -28,7 +27,7 @@ fn two_agents_on_one_host_connect() {
 
     expect_nodes(&terminals, "node2", &node1.name);
     expect_nodes(&terminals, "node1", &node2.name);
-    node1.expect_log(&["16", "chisme cookie"], secs(1));
+    node1.expect_log(&["16", "chisme cookie"]);
     for agent in [&node1, &node2] {
         assert!(!agent.log().contains("malla_secret"), "the cookie is in the log");
     }
@@ -39,7 +38,7 @@ fn two_agents_on_one_host_connect() {
 
 #[track_caller]
 fn expect_nodes(terminals: &TempDir, node: &str, other: &str) {
-    until(&format!("chisme nodes on {node} lists {other}"), secs(5), || {
+    until(&format!("chisme nodes on {node} lists {other}"), || {
         let run = chisme(terminals.path(), &["nodes", "--node", node]);
         run.expect_success() == format!("{other}\n")
     });
@@ -78,7 +77,7 @@ fn short_and_long_names_never_connect() {
     let run = long.run(&["connect", &loopback.at(1)]);
     assert_eq!((run.stdout.as_str(), run.status), ("false\n", Some(1)), "{run}");
     assert!(run.stderr.contains("short") && run.stderr.contains("long"), "{run}");
-    until("both sides log the reason", secs(5), || {
+    until("both sides log the reason", || {
         [&short, &long].iter().all(|agent| {
             let log = agent.log();
             log.contains("short") && log.contains("long")
@@ -109,10 +108,10 @@ fn different_cookies_never_connect() {
     assert_eq!((run.stdout.as_str(), run.status), ("false\n", Some(1)), "{run}");
 
     for agent in [&one, &other] {
-        agent.expect_log(
-            &["cookie", &loopback.ip(if agent.name == one.name { 2 } else { 1 }).to_string()],
-            secs(5),
-        );
+        agent.expect_log(&[
+            "cookie",
+            &loopback.ip(if agent.name == one.name { 2 } else { 1 }).to_string(),
+        ]);
         let status = agent.run(&["status"]).expect_success();
         assert!(status.contains("unknown_key") && status.contains("cookie"), "{status}");
         assert!(agent.counter("rejected_unknown_key") > 0);
@@ -130,9 +129,9 @@ fn unanswered_node_logs_likely_reason() {
     let one = one.bind(&loopback.at(1)).start_ready();
     let other = Spec::named("n2").cookie("the second of two secrets").seeds(&[&loopback.at(1)]);
     let other = other.bind(&loopback.at(2)).start_ready();
-    one.expect_log(&["failed authentication", "cookie"], secs(5));
+    one.expect_log(&["failed authentication", "cookie"]);
     // No peer dials this node, so it only sees that its seed does not answer.
-    other.expect_log(&["no seed answers", "different cookie or cluster name"], secs(15));
+    other.expect_log(&["no seed answers", "different cookie or cluster name"]);
     let status = other.run(&["status"]).expect_success();
     assert!(status.contains("has answered") && !status.contains("secrets"), "{status}");
 }
@@ -147,11 +146,11 @@ fn cluster_dns_name_joins_through_a_records() {
     };
     // The first agent starts before its peer and before the DNS record exist.
     let first = start(1);
-    first.expect_log(&["svc.test"], secs(5));
+    first.expect_log(&["svc.test"]);
     dns.publish(&[("svc.test", &[loopback.ip(1), loopback.ip(2)])]);
     let second = start(2);
-    first.expect_view(&[&second.name], secs(20));
-    second.expect_view(&[&first.name], secs(1));
+    first.expect_view(&[&second.name]);
+    second.expect_view(&[&first.name]);
 }
 
 #[test]
@@ -165,8 +164,8 @@ fn cluster_dns_name_joins_through_aaaa_records() {
         spec.env("CLUSTER_DNS_NAME", "six.test").start_ready()
     };
     let (first, second) = (start("n1", "::1"), start("n2", "[::1]:4748"));
-    first.expect_view(&[&second.name], secs(20));
-    second.expect_view(&[&first.name], secs(5));
+    first.expect_view(&[&second.name]);
+    second.expect_view(&[&first.name]);
 }
 
 #[test]
@@ -184,10 +183,10 @@ fn connect_resolves_a_and_srv_records() {
 
     let run = third.run(&["connect", "svc.default.test"]);
     assert_eq!(run.stdout, "true\n", "{run}\n{by_a:?}");
-    third.expect_view(&[&by_a.name], secs(2));
+    third.expect_view(&[&by_a.name]);
     let run = third.run(&["connect", "_malla._tcp.default.test"]);
     assert_eq!(run.stdout, "true\n", "{run}\n{by_srv:?}");
-    by_a.expect_view(&[&by_srv.name, &third.name], secs(10));
+    by_a.expect_view(&[&by_srv.name, &third.name]);
 
     let run = third.run(&["connect", "nothing.default.test"]);
     assert_eq!((run.stdout.as_str(), run.status), ("false\n", Some(1)), "{run}");
@@ -196,7 +195,7 @@ fn connect_resolves_a_and_srv_records() {
     // The flag `--connect` also accepts an SRV name.
     let seeded = Spec::named("n4").dns(&dns).seeds(&["dnssrv+_malla._tcp.default.test"]);
     let seeded = seeded.bind(&loopback.at(4)).start_ready();
-    seeded.expect_view(&[&by_a.name, &by_srv.name, &third.name], secs(10));
+    seeded.expect_view(&[&by_a.name, &by_srv.name, &third.name]);
 }
 
 #[test]
@@ -208,8 +207,8 @@ fn incompatible_protocol_version_is_rejected() {
     let run = tomorrow.run(&["connect", &loopback.at(1)]);
     assert_eq!((run.stdout.as_str(), run.status), ("false\n", Some(1)), "{run}");
     assert!(run.stderr.contains("incompatible protocol version"), "{run}");
-    today.expect_log(&["incompatible protocol version"], secs(5));
-    tomorrow.expect_log(&["incompatible protocol version"], secs(5));
+    today.expect_log(&["incompatible protocol version"]);
+    tomorrow.expect_log(&["incompatible protocol version"]);
     assert!(today.view().is_empty() && tomorrow.view().is_empty());
 }
 
@@ -218,7 +217,7 @@ fn members_and_ping_show_peer() {
     let loopback = Loopback::new();
     let one = Spec::named("n1").no_seeds().bind(&loopback.at(1)).start_ready();
     let two = Spec::named("n2").seeds(&[&loopback.at(1)]).bind(&loopback.at(2)).start_ready();
-    one.expect_view(&[&two.name], secs(10));
+    one.expect_view(&[&two.name]);
     let table = one.run(&["members"]).expect_success();
     for text in [&one.name, &two.name, &loopback.at(1), &loopback.at(2)] {
         assert!(table.contains(text.as_str()), "{text} is missing in\n{table}");
@@ -240,9 +239,9 @@ fn events_command_follows_agent() {
     let one = one.start_ready();
     assert_eq!(chisme_json(dir.path(), &["status", "--json"])["name"], one.name.as_str());
     let mut follower = crate::harness::cli::Follower::start(dir.path(), &["events", "--json"]);
-    follower.expect(&["\"snapshot\""], DEADLINE);
+    follower.expect(&["\"snapshot\""]);
     let mut two = Spec::named("n2").seeds(&[&loopback.at(1)]).bind(&loopback.at(2)).start_ready();
-    follower.expect(&["\"up\"", &two.name], secs(10));
+    follower.expect(&["\"up\"", &two.name]);
     two.leave();
-    follower.expect(&["\"left\"", &two.name], secs(10));
+    follower.expect(&["\"left\"", &two.name]);
 }

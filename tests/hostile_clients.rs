@@ -11,10 +11,8 @@ use serde_json::{Value, json};
 use socket2::{Domain, Socket, Type};
 
 use crate::harness::http::Api;
-use crate::harness::{Agent, Loopback, Spec, secs, until, whenever_until};
-
-/// Only guards against a hang.
-const DEADLINE: Duration = secs(120);
+use crate::harness::wait::DEADLINE;
+use crate::harness::{Agent, Loopback, Spec, until, whenever_until};
 
 /// More connections than a listener keeps.
 const FLOOD: usize = 1400;
@@ -156,7 +154,7 @@ fn flood_of_connections_evicts_only_its_own() {
     let target = Target::start();
     let mut innocent = target.send(3, "/v1/events");
     let flood: Vec<TcpStream> = (0..FLOOD).map(|_| target.send(2, "/v1/events")).collect();
-    until("the limit is reached", DEADLINE, || target.evictions() > 0);
+    until("the limit is reached", || target.evictions() > 0);
     // Also a probe from the address of the flood gets in.
     for host in [2, 4] {
         body(&target.get(host, "/v1/health"));
@@ -190,7 +188,7 @@ fn readers_run_on_no_thread_of_checks_or_leases() {
     let before = cpu_of_main_thread(&target.agent);
     let total_before = cpu_of_process(&target.agent);
     // The main thread would take most of this time if it served the readers.
-    until("the readers have used half a second", DEADLINE, || {
+    until("the readers have used half a second", || {
         body(&target.get(2, "/v1/prometheus"));
         for _ in 0..50 {
             assert!(ask_by_tcp(target.dns, &srv_query("s1")).len() > 100);
@@ -233,7 +231,7 @@ fn check_that_a_frozen_agent_reads_late_does_not_fail() {
     // The agent has run since, and has seen that the time has passed.
     assert_eq!(status()[0]["service"]["status"], "starting");
     _ = request.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n");
-    target.agent.expect_log(&["the service web "], DEADLINE);
+    target.agent.expect_log(&["the service web "]);
     let log = target.agent.log();
     let first = log.lines().find(|line| line.contains("the service web ")).expect("a result");
     assert!(first.contains("the service web works"), "{log}");

@@ -70,8 +70,8 @@ fn idle_agent_wakes_only_for_datagrams_and_probes() {
         if host == 1 { spec.no_seeds() } else { spec.seeds(&[&loopback.at(1)]) }.start_ready()
     });
     let agent = &agents[0];
-    agent.expect_view(&["n2@chisme.test"], secs(10));
-    until("only the node's thread wakes, and only for the protocol", secs(120), || {
+    agent.expect_view(&["n2@chisme.test"]);
+    until("only the node's thread wakes, and only for the protocol", || {
         let before = protocol_events(agent);
         // The agent may still be closing the connection of the command.
         std::thread::sleep(Duration::from_millis(100));
@@ -88,7 +88,7 @@ fn idle_agent_polls_neither_files_nor_addresses() {
     let guessing = Spec::named("n1").no_seeds().bind("0.0.0.0:0").start_ready();
     let following = Spec::named("n2").no_seeds().bind("127.0.0.1:0");
     let following = following.args(&["--advertise", "127.0.0.0/8"]).start_ready();
-    until("they read nothing, and at most the node's thread wakes", secs(120), || {
+    until("they read nothing, and at most the node's thread wakes", || {
         let before = [reads(&guessing), reads(&following)];
         let wake_ups = observe(&following);
         let after = [reads(&guessing), reads(&following)];
@@ -102,12 +102,12 @@ fn sleeping_agent_notices_changes_of_its_runtime_directory() {
     let (loopback, dir) = (Loopback::new(), TempDir::new().expect("a directory"));
     let run = dir.path().join("run");
     let first = Spec::named("n1").no_seeds().bind(&loopback.at(1)).runtime_dir(&run).start_ready();
-    until("it sleeps", secs(120), || observe(&first).len() <= 1);
+    until("it sleeps", || observe(&first).len() <= 1);
     fs::rename(&run, dir.path().join("gone")).expect("it is there");
     until("it has a new socket", WITHOUT_POLL, || chisme(&run, &["status"]).succeeded());
 
     // The new directory is watched, too: n1 tells a caller the port of a sibling that starts later.
-    until("it sleeps again", secs(120), || observe(&first).len() <= 1);
+    until("it sleeps again", || observe(&first).len() <= 1);
     let name = format!("n2@{}", loopback.ip(1));
     let sibling =
         Spec::plain(&name).args(&["--name", &name]).cookie("a cookie that only the tests know");

@@ -7,7 +7,7 @@ use rustix::process::Signal;
 use tempfile::TempDir;
 
 use crate::harness::cli::Follower;
-use crate::harness::{Agent, Loopback, Program, Spec, chisme, needs, secs, until};
+use crate::harness::{Agent, Loopback, Program, Spec, chisme, needs, until};
 
 const NAME: &str = "py@chisme.test";
 
@@ -37,23 +37,23 @@ fn python_implementation_joins_real_agents() {
     let two = Spec::named("n2").seeds(&[&loopback.at(1)]).bind(&loopback.at(2));
     let mut two = two.start_ready();
     let python = start_member(&loopback.at(3), &loopback.at(1), &[]);
-    one.expect_view(&[&two.name, NAME], secs(15));
-    two.expect_view(&[&one.name, NAME], secs(15));
+    one.expect_view(&[&two.name, NAME]);
+    two.expect_view(&[&one.name, NAME]);
     python.expect("up n1@chisme.test");
     python.expect("up n2@chisme.test");
 
     python.signal(Signal::STOP);
-    until("an agent suspects the stopped member", secs(5), || state(&one) == "suspect");
+    until("an agent suspects the stopped member", || state(&one) == "suspect");
     python.signal(Signal::CONT);
     python.expect("refuted ");
-    until("the suspicion is refuted", secs(5), || state(&one) == "alive");
+    until("the suspicion is refuted", || state(&one) == "alive");
     assert_eq!(one.count("down", NAME), 0);
 
     two.crash();
     python.expect("down n2@chisme.test");
 
     python.signal(Signal::TERM);
-    until("the member has left", secs(5), || !one.view().contains(NAME));
+    until("the member has left", || !one.view().contains(NAME));
     assert_eq!(state(&one), "left");
 }
 
@@ -68,11 +68,11 @@ fn python_implementation_exchanges_messages() {
     let _one = one.runtime_dir(dir.path()).start_ready();
     chisme(dir.path(), &["publish", "--latest", "notes", "latest"]).expect_success();
     let mut lines = Follower::start(dir.path(), &["subscribe", "notes", "--json"]);
-    lines.expect(&["\"data\":\"latest\""], secs(10));
+    lines.expect(&["\"data\":\"latest\""]);
 
     let publish = ["--publish", "notes", "from Python"];
     let python = start_member(&loopback.at(2), &loopback.at(1), &publish);
-    lines.expect(&["\"message\"", NAME, "\"data\":\"from Python\""], secs(15));
+    lines.expect(&["\"message\"", NAME, "\"data\":\"from Python\""]);
     python.expect("message n1@chisme.test 'notes' 'latest'");
 
     for data in ["short", &"long ".repeat(1000)] {

@@ -12,8 +12,7 @@ use crate::harness::cli::CHISME;
 use crate::harness::http::Api;
 use crate::harness::pause::run_with_pause;
 use crate::harness::run::clean;
-use crate::harness::wait::DEADLINE;
-use crate::harness::{Agent, Loopback, Run, Spec, chisme, secs, until, write_private as write};
+use crate::harness::{Agent, Loopback, Run, Spec, chisme, until, write_private as write};
 
 /// Three agents use the old cookie and accept the new one. Then one after the other switches to the new one.
 #[test]
@@ -36,20 +35,20 @@ fn earlier_cookie_opens_datagrams_until_it_is_revoked() {
         let spec = Spec::plain(&name).args(&["--name", &name, "--config", &config]);
         if host == 1 { spec.no_seeds() } else { spec.seeds(&[&loopback.at(1)]) }.start_ready()
     });
-    until("they see each other", secs(10), || agents.iter().all(|agent| agent.view().len() == 2));
+    until("they see each other", || agents.iter().all(|agent| agent.view().len() == 2));
     let keys = |agent: &Agent| agent.status()["keys"].as_array().expect("a list").clone();
     let first = &agents[0];
     let old = keys(first)[0]["key"].as_str().expect("an id").to_owned();
 
     configure(1, "new", &accept_new);
     first.signal(Signal::HUP);
-    until("the new cookie seals", secs(5), || keys(first)[0]["key"] != old.as_str());
+    until("the new cookie seals", || keys(first)[0]["key"] != old.as_str());
     // Remove `accept_cookie_file`, because the new cookie is now the main one. The old cookie must
     // stay accepted.
     configure(1, "new", "");
     let reloads = || first.log().matches("SIGHUP: the cookies are read anew").count();
     first.signal(Signal::HUP);
-    until("the configuration is read again", secs(5), || reloads() == 2);
+    until("the configuration is read again", || reloads() == 2);
     let listed = first.run(&["keys"]).expect_success();
     let known = format!("{old}  2 of 3 members seal with it, 3 accept it (an earlier cookie file");
     assert!(listed.contains(&known), "{listed}");
@@ -72,7 +71,7 @@ fn earlier_cookie_opens_datagrams_until_it_is_revoked() {
         configure(host, "new", "");
         agents[usize::from(host) - 1].signal(Signal::HUP);
     }
-    until("all seal with the new cookie", secs(5), || {
+    until("all seal with the new cookie", || {
         agents.iter().all(|agent| keys(agent)[0]["key"] != old.as_str())
     });
     first.run(&["keys", "revoke", &old]).expect_success();
@@ -82,7 +81,7 @@ fn earlier_cookie_opens_datagrams_until_it_is_revoked() {
 
     let [first, second, mut third] = agents;
     third.crash();
-    until("the crash is seen", secs(10), || first.view().len() == 1);
+    until("the crash is seen", || first.view().len() == 1);
     write(Path::new(&file("last")), &"77".repeat(32));
     let refused = first.run(&others[..3]);
     assert!(
@@ -96,7 +95,7 @@ fn earlier_cookie_opens_datagrams_until_it_is_revoked() {
     let (last, _) = printed.split_once(':').expect("a key");
     assert!([&first, &second].iter().all(|agent| keys(agent).len() == 1));
     // An agent that rejected the old key before the others stopped using it would not understand them.
-    second.expect_log(&[&format!("seals={last} keys=1")], DEADLINE);
+    second.expect_log(&[&format!("seals={last} keys=1")]);
     let log = second.log();
     let step = |keys: usize| log.rfind(&format!("seals={last} keys={keys}"));
     assert!(step(2).is_some() && step(2) < step(1), "{log}");
@@ -118,7 +117,7 @@ impl Keepers {
             keepers.agents.push(keepers.spec(host).start_ready());
         }
         let sees_all = |agent: &Agent| agent.view().len() == 2;
-        until("they see each other", secs(10), || keepers.agents.iter().all(sees_all));
+        until("they see each other", || keepers.agents.iter().all(sees_all));
         keepers
     }
 
@@ -150,22 +149,22 @@ fn one_command_changes_the_cookie_of_all_agents() {
 
     write(&keepers.file(1), &"0d".repeat(32));
     keepers.agents[0].signal(Signal::HUP);
-    keepers.agents[0].expect_log(&["the cookie was revoked"], secs(5));
+    keepers.agents[0].expect_log(&["the cookie was revoked"]);
     fs::copy(keepers.file(2), keepers.file(1)).expect("it is there");
     // An agent starts again with what it has saved.
     keepers.agents[1].crash();
     let restarted = keepers.spec(2).start_ready();
-    restarted.expect_view(&["n1@chisme.test"], secs(10));
+    restarted.expect_view(&["n1@chisme.test"]);
 
     let late = keepers.spec(3).start_ready();
     let peer = keepers.loopback.at(1);
-    until("the agent with the old cookie is told why it cannot join", secs(10), || {
+    until("the agent with the old cookie is told why it cannot join", || {
         let refused = late.run(&["connect", &peer]);
         refused.status == Some(1) && refused.stderr.contains("this cookie was revoked")
     });
     drop(late);
     fs::copy(keepers.file(1), keepers.file(3)).expect("it is there");
-    keepers.spec(3).start_ready().expect_view(&["n1@chisme.test", "n2@chisme.test"], secs(10));
+    keepers.spec(3).start_ready().expect_view(&["n1@chisme.test", "n2@chisme.test"]);
 }
 
 /// `chisme cookie`, `chisme agent` and `chisme keys rotate` work one after the other, without any path.
@@ -201,14 +200,14 @@ fn old_cookie_stays_if_a_member_is_lost() {
     let stopped = first.run(&["keys", "rotate", "--timeout", "12s"]);
     assert!(stopped.status == Some(1) && stopped.stdout.is_empty(), "{stopped}");
     assert!(stopped.stderr.contains("2 of 3 members accept the new key; missing: n3"), "{stopped}");
-    first.expect("down", &lost.name, DEADLINE);
+    first.expect("down", &lost.name);
     let stopped = first.run(&["keys", "rotate", "--timeout", "1s"]);
     assert!(stopped.stderr.contains("missing: n3"), "it was down from the start: {stopped}");
     let saved = || fs::read_to_string(keepers.file(1)).expect("it is there");
     assert_eq!(saved(), "0d".repeat(32));
 
     lost.thaw();
-    until("it is back", secs(10), || keepers.agents.iter().all(|agent| agent.view().len() == 2));
+    until("it is back", || keepers.agents.iter().all(|agent| agent.view().len() == 2));
     let printed = first.run(&["keys", "rotate"]).expect_success();
     assert!(printed.contains("all 3 members reject all other keys"), "{printed}");
 
@@ -224,13 +223,13 @@ fn old_cookie_stays_if_a_member_is_lost() {
 fn key_changes_wait_for_a_member_that_is_restarting() {
     let mut keepers = Keepers::start();
     keepers.agents[2].leave();
-    keepers.agents[0].expect_view(&["n2@chisme.test"], secs(10));
+    keepers.agents[0].expect_view(&["n2@chisme.test"]);
     let failed = keepers.agents[0].run(&["keys", "rotate", "--timeout", "1s"]);
     assert!(failed.status == Some(1) && failed.stderr.contains("missing: n3"), "{failed}");
     assert!(failed.stderr.contains("the old key stays in use"), "{failed}");
     let failed = keepers.agents[0].run(&["keys", "revoke", "--others"]);
     assert!(failed.status == Some(1) && failed.stderr.contains("restarting: n3"), "{failed}");
-    keepers.spec(3).start_ready().expect_view(&["n1@chisme.test", "n2@chisme.test"], secs(10));
+    keepers.spec(3).start_ready().expect_view(&["n1@chisme.test", "n2@chisme.test"]);
 }
 
 #[test]
@@ -264,7 +263,7 @@ fn rotation_fails_if_a_restart_locks_a_member_out() {
     // The advice of the error works.
     fs::copy(keepers.file(1), keepers.file(3)).expect("it is there");
     let _restarted = keepers.spec(3).start_ready();
-    first.expect_view(&["n2@chisme.test", "n3@chisme.test"], secs(10));
+    first.expect_view(&["n2@chisme.test", "n3@chisme.test"]);
     first.run(&["keys", "revoke", "--others"]).expect_success();
 }
 
@@ -275,7 +274,7 @@ fn rotation_fails_if_a_member_crashes_before_the_last_step() {
     let first = &keepers.agents[0];
     let failed = run_with_pause(first, &["keys", "rotate", "--timeout", "1s"], "\"only\"", || {
         third.crash();
-        first.expect_view(&["n2@chisme.test"], secs(20));
+        first.expect_view(&["n2@chisme.test"]);
     });
     assert!(failed.status == Some(1) && failed.stderr.contains("missing: n3"), "{failed}");
 }
@@ -287,7 +286,7 @@ fn rotation_fails_if_a_member_joins_and_leaves_between_two_steps() {
     write(&keepers.file(4), &"0d".repeat(32));
     let failed = run_with_pause(first, &["keys", "rotate", "--timeout", "1s"], "\"seal\"", || {
         let mut fourth = keepers.spec(4).start_ready();
-        first.expect("up", &fourth.name, secs(10));
+        first.expect("up", &fourth.name);
         fourth.leave();
     });
     assert!(failed.status == Some(1) && failed.stderr.contains("missing: n4"), "{failed}");
@@ -308,7 +307,7 @@ fn agent_that_has_not_joined_refuses_a_rotation() {
     let keepers = Keepers { loopback, dir, agents: Vec::new() };
     write(&keepers.file(2), &"0d".repeat(32));
     let alone = keepers.spec(2).start_ready();
-    until("it has resolved its seed", secs(10), || alone.status()["unanswered"] == 1);
+    until("it has resolved its seed", || alone.status()["unanswered"] == 1);
     let failed = alone.run(&["keys", "rotate"]);
     assert!(failed.status == Some(1) && failed.stderr.contains("no seed answers"), "{failed}");
     alone.run(&["keys", "rotate", "--without-missing"]).expect_success();
@@ -334,7 +333,7 @@ fn agent_that_cannot_save_a_cookie_is_named() {
         .bind(&keepers.loopback.at(4))
         .seeds(&[&keepers.loopback.at(1)])
         .start_ready();
-    until("it has joined", secs(10), || extra.view().len() == 3);
+    until("it has joined", || extra.view().len() == 3);
     let refused = extra.run(&["keys", "rotate"]);
     assert!(refused.status == Some(1) && refused.stderr.contains("--cookie-file"), "{refused}");
 
@@ -380,12 +379,12 @@ fn forgotten_member_does_not_delay_a_new_cookie() {
     let mut keepers = Keepers::start();
     keepers.agents[2].crash();
     let first = &keepers.agents[0];
-    until("it is down", secs(10), || first.view().len() == 1);
+    until("it is down", || first.view().len() == 1);
     first.run(&["forget", "n2@chisme.test"]).expect_refused(&["n2@chisme.test is not down"]);
     let stopped = first.run(&["keys", "rotate", "--timeout", "1s"]);
     assert!(stopped.stderr.contains("chisme forget"), "{stopped}");
     first.run(&["forget", "n3@chisme.test"]).expect_success();
-    until("the other one has heard of it", secs(5), || {
+    until("the other one has heard of it", || {
         let members = keepers.agents[1].run(&["members"]).expect_success();
         members.lines().any(|line| line.starts_with("n3") && line.contains("left"))
     });
@@ -416,7 +415,7 @@ fn cookie_reaches_neither_health_checks_nor_errors() {
     let job = ["services", "register", "job", "--port", "80", "--check", &check];
     agent.run(&job).expect_success();
     let read = || fs::read_to_string(&seen).unwrap_or_default();
-    until("the check has run", secs(5), || read().contains("PATH="));
+    until("the check has run", || read().contains("PATH="));
     assert!(!read().contains("only the tests know"), "{}", read());
     let refused = agent.run(&["keys", "rotate", "--cookie-file", "hunter2"]);
     assert!(!refused.succeeded() && !refused.stderr.contains("hunter2"), "{}", refused.stderr);

@@ -12,11 +12,11 @@ fn newcomer_with_name_in_use_is_rejected() {
     let holder = named(&loopback, "wanted", 1).start_ready();
     let witness = Spec::named("witness").seeds(&[&loopback.at(1)]).bind(&loopback.at(2));
     let witness = witness.start_ready();
-    holder.expect_view(&[&witness.name], secs(10));
+    holder.expect_view(&[&witness.name]);
 
     let claimant = Spec::named("wanted").seeds(&[&loopback.at(2)]).bind(&loopback.at(3));
     let claimant = claimant.start_ready();
-    claimant.expect_log(&["wanted@chisme.test", "taken"], secs(10));
+    claimant.expect_log(&["wanted@chisme.test", "taken"]);
     whenever_until("the holder and the witness keep each other", secs(5), || {
         holder.view().contains(&witness.name) && witness.view().contains(&holder.name)
     });
@@ -24,7 +24,7 @@ fn newcomer_with_name_in_use_is_rejected() {
     for agent in [&holder, &witness] {
         assert_eq!(agent.changes().iter().filter(|change| change.event == "down").count(), 0);
     }
-    until("somebody in the cluster says so too", secs(5), || {
+    until("somebody in the cluster says so too", || {
         [&holder, &witness].iter().any(|agent| agent.log().contains("name"))
     });
 }
@@ -38,15 +38,15 @@ fn merge_stops_older_node_with_name() {
     let b = named(&loopback, "b", 3).start_ready();
     let mut newer =
         Spec::named("twin").seeds(&[&loopback.at(3)]).bind(&loopback.at(4)).start_ready();
-    a.expect_view(&[&older.name], secs(10));
-    b.expect_view(&[&newer.name], secs(10));
+    a.expect_view(&[&older.name]);
+    b.expect_view(&[&newer.name]);
 
     a.run(&["connect", &loopback.at(3)]).expect_success();
-    let status = older.expect_end(secs(20));
+    let status = older.expect_end();
     assert!(matches!(status, Some(code) if code != 0), "an error: {status:?}");
-    older.expect_log(&["twin@chisme.test"], secs(1));
-    a.expect_view(&[&b.name, &newer.name], secs(20));
-    b.expect_view(&[&a.name, &newer.name], secs(5));
-    newer.expect_view(&[&a.name, &b.name], secs(5));
+    older.expect_log(&["twin@chisme.test"]);
+    a.expect_view(&[&b.name, &newer.name]);
+    b.expect_view(&[&a.name, &newer.name]);
+    newer.expect_view(&[&a.name, &b.name]);
     assert!(newer.is_running());
 }

@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use crate::harness::wait::DEADLINE;
 use crate::harness::{Agent, Cluster, Host, Net, Run, Spec, secs, until, whenever_until};
 
 /// Longer than a node without answers would be held up.
@@ -13,7 +12,7 @@ const LONG: Duration = secs(12);
 #[track_caller]
 fn members(net: &Net, numbers: &[u8]) -> Cluster {
     let mut cluster = Cluster::of(numbers.iter().map(|number| agent(net, *number)).collect());
-    cluster.expect_complete(secs(15));
+    cluster.expect_complete();
     cluster
 }
 
@@ -30,7 +29,7 @@ fn expect_no_down(cluster: &Cluster) {
     whenever_until("nobody is down", LONG, || {
         cluster.agents().iter().all(|agent| names.iter().all(|peer| agent.count("down", peer) == 0))
     });
-    cluster.expect_views(&names, secs(1));
+    cluster.expect_views(&names);
 }
 
 #[test]
@@ -67,7 +66,7 @@ fn closed_address_family_causes_no_down() {
     let seed = format!("[{}]:4747", net.host(1).ip6());
     let spec = |number: u8| Spec::named(&format!("n{number}")).on(net.host(number)).seeds(&[&seed]);
     let mut cluster = Cluster::of((1..=3).map(|number| spec(number).start()).collect());
-    cluster.expect_complete(secs(15));
+    cluster.expect_complete();
     expect_no_down(&cluster);
 }
 
@@ -84,7 +83,7 @@ fn broken_path_is_replaced() {
     );
     expect_no_down(&cluster);
     for number in [1, 2, 4] {
-        until(&format!("n{number} has the second address of n3"), DEADLINE, || {
+        until(&format!("n{number} has the second address of n3"), || {
             cluster[number].run(&["members"]).expect_success().contains("10.78.0.3:4747")
         });
     }
@@ -117,7 +116,7 @@ fn host_is_down_although_others_answer_for_it() {
         spec.bind("0.0.0.0:4747").seeds(&["10.77.0.1"])
     };
     let mut cluster = Cluster::of((1..=4).map(|number| spec(number).start()).collect());
-    cluster.expect_complete(secs(15));
+    cluster.expect_complete();
     let marks = cluster.marks();
     net.unplug(4);
     let name = cluster[4].name.clone();
@@ -138,9 +137,9 @@ fn paused_member_behind_nat_returns() {
     net.add_behind(3, 9);
     let cluster = members(&net, &[1, 2, 9]);
     cluster[3].freeze();
-    cluster[1].expect_view(&[&cluster[2].name], secs(20));
+    cluster[1].expect_view(&[&cluster[2].name]);
     cluster[3].thaw();
-    cluster.expect_views(&cluster.names(), secs(15));
+    cluster.expect_views(&cluster.names());
 }
 
 /// Publishes the port of a container on its host, which is a router to it.
@@ -169,15 +168,15 @@ fn containers_on_three_hosts_do_not_depend_on_the_seed() {
         publish(net.host(number), "172.17.0.2", &["udp", "tcp"]);
     }
     let mut cluster = Cluster::of((11..=13).map(|number| agent(&net, number)).collect());
-    cluster.expect_complete(secs(15));
+    cluster.expect_complete();
     let rest = [cluster[2].name.clone(), cluster[3].name.clone()];
-    until("the others answer each other", secs(15), || {
+    until("the others answer each other", || {
         let pings = [cluster[2].run(&["ping", &rest[1]]), cluster[3].run(&["ping", &rest[0]])];
         pings.iter().all(Run::succeeded)
     });
     cluster[1].crash();
-    cluster[2].expect_view(&[&rest[1]], secs(20));
-    cluster[3].expect_view(&[&rest[0]], secs(20));
+    cluster[2].expect_view(&[&rest[1]]);
+    cluster[3].expect_view(&[&rest[0]]);
     whenever_until("the others keep each other", LONG, || {
         cluster[2].count("down", &rest[1]) == 0 && cluster[3].count("down", &rest[0]) == 0
     });
@@ -190,7 +189,7 @@ fn seed_that_is_published_for_tcp_only_is_explained() {
     publish(net.host(1), "172.17.0.9", &["tcp"]);
     let _seed = Spec::named("n9").on(net.host(9)).no_seeds().start();
     let other = agent(&net, 2);
-    other.expect_log(&["no seed answers", "open for TCP only"], secs(20));
+    other.expect_log(&["no seed answers", "open for TCP only"]);
 }
 
 /// The router still sends the old flows to the old address of the container.
@@ -204,15 +203,15 @@ fn restarted_container_with_published_port_returns() {
     let spec = Spec::named("n9").on(container).args(&["--advertise", &advertised]).seeds(&[&seed]);
     publish(router, "172.17.0.9", &["udp", "tcp"]);
     let mut cluster = Cluster::of(vec![agent(&net, 1), spec.start()]);
-    cluster.expect_complete(secs(15));
+    cluster.expect_complete();
 
     cluster[2].crash();
     set_inner_address(container, "172.17.0.10");
     publish(router, "172.17.0.10", &["udp", "tcp"]);
     cluster.replace(2, &spec);
     let name = cluster[2].name.clone();
-    until("the new process is a member", secs(15), || cluster[1].count("up", &name) == 2);
-    cluster.expect_complete(secs(15));
+    until("the new process is a member", || cluster[1].count("up", &name) == 2);
+    cluster.expect_complete();
     let marks = cluster.marks();
     whenever_until("both stay up", LONG, || cluster.is_unchanged_since(&marks));
 }
@@ -233,7 +232,7 @@ fn virtual_address_as_seed_leaves_nobody_alone() {
             Spec::named(&format!("n{number}")).on(net.host(number)).seeds(&["10.96.0.1"])
         };
         let mut cluster = Cluster::of((1..=3).map(|number| spec(number).start()).collect());
-        cluster.expect_complete(secs(8));
+        cluster.expect_complete();
     }
 }
 
@@ -244,8 +243,8 @@ fn wrong_advertised_address_is_reported_and_harmless() {
     let spec = Spec::named("n2").on(net.host(2)).seeds(&[&seed]);
     let wrong = spec.args(&["--advertise", "10.77.0.99:4747"]).start();
     let mut cluster = Cluster::of(vec![agent(&net, 1), wrong]);
-    cluster.expect_complete(secs(15));
-    cluster[2].expect_log(&["no member reaches this node at 10.77.0.99:4747"], secs(20));
+    cluster.expect_complete();
+    cluster[2].expect_log(&["no member reaches this node at 10.77.0.99:4747"]);
     expect_no_down(&cluster);
 }
 
@@ -256,15 +255,15 @@ fn interface_or_network_selects_the_address() {
     let first = Spec::named("n1").on(net.host(1)).no_seeds().args(&["--advertise", "eth1"]);
     let second = Spec::named("n2").on(net.host(2)).bind("10.78.0.0/16").seeds(&["10.78.0.1"]);
     let mut cluster = Cluster::of(vec![first.start(), second.start()]);
-    cluster.expect_complete(secs(15));
-    until("both are at their second address", secs(10), || {
+    cluster.expect_complete();
+    until("both are at their second address", || {
         let members = cluster[2].run(&["members"]).expect_success();
         members.contains("10.78.0.1:4747") && members.contains("10.78.0.2:4747")
     });
     // Its network gives the host another address.
     net.host(1).ip_command("addr del 10.78.0.1/16 dev eth1");
     net.host(1).ip_command("addr add 10.78.0.71/16 dev eth1");
-    until("the new address is known", secs(15), || {
+    until("the new address is known", || {
         cluster[2].run(&["members"]).expect_success().contains("10.78.0.71:4747")
     });
     let wrong = Spec::named("n3").on(net.host(1)).no_seeds().bind("eth7").run();
@@ -280,7 +279,7 @@ fn services_of_hosts_without_default_route_have_their_addresses() {
     }
     let cluster = members(&net, &[1, 2]);
     cluster[2].run(&["services", "register", "web", "--port", "8080"]).expect_success();
-    until("the service is known with its address", secs(5), || {
+    until("the service is known with its address", || {
         cluster[1].run(&["instances", "web"]).stdout.contains("10.77.0.2:8080")
     });
 }
@@ -302,7 +301,7 @@ fn records_pass_a_link_with_short_packets() {
         let tags = [1, 2, 3].map(|number| format!("t{number}={}", "x".repeat(800)));
         agent.run(&["tags", "set", &tags[0], &tags[1], &tags[2]]).expect_success();
     }
-    until("each has the tags of the other", secs(15), || {
+    until("each has the tags of the other", || {
         cluster.agents().iter().all(|agent| {
             let members = agent.run(&["members", "--json"]).expect_success();
             members.matches("\"t3\":\"xxx").count() == 2
@@ -319,7 +318,7 @@ fn node_behind_nat_joins_at_second_address_of_seed() {
     let first = agent(&net, 1);
     let newcomer = Spec::named("n9").on(net.host(9)).seeds(&["10.77.0.201"]).start();
     let mut cluster = Cluster::of(vec![first, newcomer]);
-    cluster.expect_complete(secs(10));
+    cluster.expect_complete();
     expect_no_down(&cluster);
 }
 

@@ -15,7 +15,7 @@ use crate::harness::http::Api;
 use crate::harness::needs;
 use crate::harness::run::clean;
 use crate::harness::wait::{DEADLINE, until_some};
-use crate::harness::{Agent, Loopback, Program, Run, Spec, chisme, secs, turn, until};
+use crate::harness::{Agent, Loopback, Program, Run, Spec, chisme, turn, until};
 
 fn packaging(file: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging").join(file)
@@ -56,8 +56,8 @@ fn systemd_learns_state_of_agent() {
         assert_eq!(next(), "WATCHDOG=1\nSTATUS=1 members alive, 0 suspected\n");
     }
     agent.signal(Signal::TERM);
-    until("the agent reports its leave", secs(5), || next() == "STOPPING=1\n");
-    assert_eq!(agent.expect_end(DEADLINE), Some(0));
+    until("the agent reports its leave", || next() == "STOPPING=1\n");
+    assert_eq!(agent.expect_end(), Some(0));
 }
 
 /// A command on a terminal of its own.
@@ -88,7 +88,7 @@ impl Terminal {
     /// Waits until a text has appeared, and returns what follows it.
     #[track_caller]
     fn expect(&self, text: &str) -> String {
-        until_some(&format!("the terminal shows {text:?}"), secs(10), || {
+        until_some(&format!("the terminal shows {text:?}"), || {
             let all = std::fs::read(self.screen.path()).expect("it is there");
             let all = String::from_utf8_lossy(&all).into_owned();
             all.split_once(text).map(|(_, rest)| rest.to_owned())
@@ -102,7 +102,7 @@ impl Terminal {
     #[track_caller]
     fn expect_end(&mut self) -> Option<i32> {
         let ended = || self.process.try_wait().expect("it is our child");
-        until_some("the command has ended", secs(10), ended).code()
+        until_some("the command has ended", ended).code()
     }
 }
 
@@ -143,7 +143,7 @@ fn program_gets_each_signal_once() {
     let pid = pid.split_once('.').and_then(|(pid, _)| Pid::from_raw(pid.parse().ok()?));
     let pid = pid.expect("a process id");
     terminal.expect("ready");
-    until("the service runs", secs(10), || status() == "running");
+    until("the service runs", || status() == "running");
 
     terminal.press(b"\x03");
     terminal.expect("first");
@@ -168,9 +168,9 @@ fn agent_leaves_when_its_terminal_closes() {
         loopback.at(1)
     );
     let terminal = Terminal::run(&command, &n1);
-    n1.expect("up", "n2@chisme.test", secs(10));
+    n1.expect("up", "n2@chisme.test");
     drop(terminal);
-    n1.expect("left", "n2@chisme.test", secs(10));
+    n1.expect("left", "n2@chisme.test");
 }
 
 #[test]
@@ -185,13 +185,13 @@ fn background_agent_outlives_its_shell_and_reloads() {
     );
     let has_logged = |text| std::fs::read_to_string(&log).is_ok_and(|log| log.contains(text));
     let mut terminal = Terminal::run(&command, &n1);
-    until("it has started", secs(20), || has_logged("is ready"));
+    until("it has started", || has_logged("is ready"));
     terminal.press(b"\n");
-    until("it notices the exit of the shell", secs(30), || has_logged("the terminal is gone"));
+    until("it notices the exit of the shell", || has_logged("the terminal is gone"));
     let status = chisme_json(n1.dir(), &["status", "--json", "--node", "n2"]);
     let pid = Pid::from_raw(status["pid"].to_string().parse().expect("a number"));
     kill_process(pid.expect("not zero"), Signal::HUP).expect("it runs");
-    until("it has reloaded", secs(10), || has_logged("SIGHUP: neither cookie"));
+    until("it has reloaded", || has_logged("SIGHUP: neither cookie"));
     n1.run(&["leave", "--node", "n2"]).expect_success();
 }
 
@@ -337,7 +337,7 @@ fn metrics_suit_prometheus_and_dashboard() {
     let loopback = Loopback::new();
     let n1 = Spec::named("n1").bind(&loopback.at(1)).no_seeds().start_ready();
     let n2 = Spec::named("n2").bind(&loopback.at(2)).seeds(&[&loopback.at(1)]).start_ready();
-    n1.expect("up", "n2@chisme.test", secs(10));
+    n1.expect("up", "n2@chisme.test");
     let dashboard: Value = serde_json::from_str(&read("grafana.json")).expect("JSON");
     let mut asked = BTreeSet::new();
     for panel in dashboard["panels"].as_array().expect("panels") {
@@ -349,7 +349,7 @@ fn metrics_suit_prometheus_and_dashboard() {
     }
     assert!(asked.len() >= 7, "{asked:?}");
     let api = Api::of(n2.dir());
-    until(&format!("/metrics has {asked:?}"), secs(20), || {
+    until(&format!("/metrics has {asked:?}"), || {
         let metrics = api.get("/metrics").body;
         let has = |name| {
             metrics.contains(&format!("\n{name}{{")) || metrics.contains(&format!("\n{name} "))
@@ -466,6 +466,6 @@ fn expect_agent_to_run(file: &str) {
     for probe in ["readinessProbe", "livenessProbe", "startupProbe"] {
         let Some(path) = agent[probe]["httpGet"]["path"].as_str() else { continue };
         assert_eq!(agent[probe]["httpGet"]["port"], "http");
-        until(&format!("{file}: {path} succeeds"), secs(20), || api.get(path).status == 200);
+        until(&format!("{file}: {path} succeeds"), || api.get(path).status == 200);
     }
 }

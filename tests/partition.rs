@@ -1,7 +1,6 @@
 //! Partitions and packet loss, and the recovery after them.
 
 use crate::harness::cluster::Marks;
-use crate::harness::wait::DEADLINE;
 use crate::harness::{Cluster, Dns, Net, secs, until, whenever_until};
 
 #[test]
@@ -13,10 +12,10 @@ fn partition_heals_without_disturbing_larger_side() {
 
     let marks = cluster.marks();
     net.partition(&[1, 2, 3, 4, 5], &[6, 7, 8]);
-    cluster.expect_views(&left.iter().cloned().collect(), secs(30));
-    cluster.expect_views(&right.iter().cloned().collect(), secs(30));
+    cluster.expect_views(&left.iter().cloned().collect());
+    cluster.expect_views(&right.iter().cloned().collect());
     net.heal();
-    cluster.expect_views(&cluster.names(), secs(40));
+    cluster.expect_views(&cluster.names());
     for (name, mut changes) in cluster.changes_since(&marks) {
         if !left.contains(&name) {
             continue;
@@ -40,9 +39,9 @@ fn isolated_node_returns_without_disturbing_others() {
     let marks = cluster.marks();
     net.unplug(2);
     cluster.expect_all("down", &lost, &marks);
-    cluster[2].expect_view(&[], secs(40));
+    cluster[2].expect_view(&[]);
     net.plug(2);
-    cluster.expect_views(&cluster.names(), secs(40));
+    cluster.expect_views(&cluster.names());
     only_concerns(&cluster, &marks, &lost);
     stays_complete(&cluster);
 }
@@ -73,9 +72,9 @@ fn node_that_cannot_send_is_down() {
     net.cut_one_way(&[1], &[2, 3, 4, 5]);
     cluster.expect_all("down", &mute, &marks);
     let others = cluster.names_without(&mute);
-    cluster.expect_views(&others, secs(1));
+    cluster.expect_views(&others);
     net.heal();
-    cluster.expect_views(&cluster.names(), secs(40));
+    cluster.expect_views(&cluster.names());
     only_concerns(&cluster, &marks, &mute);
     stays_complete(&cluster);
 }
@@ -86,13 +85,13 @@ fn cluster_recovers_from_20_percent_loss() {
     let dns = Dns::start(&net);
     net.lose(20);
     let mut cluster = Cluster::from_dns(&net, &dns, 7);
-    cluster.expect_complete(secs(60));
+    cluster.expect_complete();
     whenever_until("all processes keep running", secs(20), || {
         cluster.agents_mut().iter_mut().all(|agent| agent.is_running())
     });
-    until("the network has lost 100 packets", DEADLINE, || net.lost() > 100);
+    until("the network has lost 100 packets", || net.lost() > 100);
     net.heal();
-    cluster.expect_views(&cluster.names(), secs(40));
+    cluster.expect_views(&cluster.names());
     stays_complete(&cluster);
 }
 

@@ -25,7 +25,7 @@ fn abandoned() -> std::io::PipeWriter {
 
 #[track_caller]
 fn end(mut child: Child) -> Option<i32> {
-    until_some("the command has ended", secs(10), || child.try_wait().expect("our child")).code()
+    until_some("the command has ended", || child.try_wait().expect("our child")).code()
 }
 
 #[test]

@@ -12,8 +12,7 @@ use tempfile::TempDir;
 
 use crate::harness::cli::{CHISME, chisme_json, start};
 use crate::harness::run::clean;
-use crate::harness::wait::DEADLINE;
-use crate::harness::{Agent, Loopback, Spec, chisme, secs, until};
+use crate::harness::{Agent, Loopback, Spec, chisme, until};
 
 /// Two agents that see each other, each with its own runtime directory.
 struct Pair {
@@ -33,9 +32,7 @@ impl Pair {
         let first = first.args(arguments).start_ready();
         let agents = [first, second.runtime_dir(dirs[1].path()).start_ready()];
         let pair = Self { dirs, agents, addrs };
-        until("they see each other", secs(10), || {
-            pair.agents.iter().all(|agent| agent.view().len() == 1)
-        });
+        until("they see each other", || pair.agents.iter().all(|agent| agent.view().len() == 1));
         pair
     }
 
@@ -84,7 +81,7 @@ fn sighup_applies_only_changes_of_file() {
         let services = row["services"].as_array().expect("a list").iter();
         services.map(|service| service["name"].as_str().expect("a name").to_owned()).collect()
     };
-    until("the other sees it", secs(10), || {
+    until("the other sees it", || {
         let row = pair.seen();
         row["tags"] == json!({ "owner": "me", "rack": "2", "zone": "b" })
             && names(&row) == ["mail", "search"]
@@ -96,21 +93,21 @@ fn sighup_applies_only_changes_of_file() {
     let four = |what: &str| (1..=4).map(|n| format!("{what}{n} = '{long}'\n")).collect::<String>();
     write(&format!("[tags]\nzone = 'b'\n{}", four("t")));
     pair.agents[0].signal(Signal::HUP);
-    until("long tags are seen", secs(10), || pair.seen()["tags"]["t4"] == long.as_str());
+    until("long tags are seen", || pair.seen()["tags"]["t4"] == long.as_str());
     write(&format!(
         "[tags]\nzone = 'b'\n{}[service.metadata]\n{}",
         service("search", 91),
         four("m")
     ));
     pair.agents[0].signal(Signal::HUP);
-    until("long metadata are seen", secs(10), || {
+    until("long metadata are seen", || {
         let row = pair.seen();
         row["tags"].get("t1").is_none() && row["services"][1]["metadata"]["m4"] == long.as_str()
     });
 
     write(&format!("[tags]\nzone = 'c'\nlong = '{}'\n", "x".repeat(20_000)));
     pair.agents[0].signal(Signal::HUP);
-    pair.agents[0].expect_log(&["SIGHUP: nothing is changed", "tags"], secs(5));
+    pair.agents[0].expect_log(&["SIGHUP: nothing is changed", "tags"]);
     assert_eq!(pair.seen()["tags"]["zone"], "b");
 }
 
@@ -122,10 +119,10 @@ fn service_of_file_survives_the_program_that_offers_it() {
     let work = tempfile::NamedTempFile::new().expect("made").into_temp_path();
     let program = format!("while [ -e {} ]; do sleep 0.1; done", work.display());
     let mut run = start(pair.dir(0), &[&run[..], &["sh", "-c", &program]].concat());
-    until("it is registered", secs(5), || pair.seen()["services"][0]["name"] == "billing");
+    until("it is registered", || pair.seen()["services"][0]["name"] == "billing");
     fs::write(file.path(), "[[service]]\nname = 'billing'\nport = 8080\n").expect("ours");
     pair.agents[0].signal(Signal::HUP);
-    until("the file has it", secs(5), || pair.seen()["services"][0]["port"] == 8080);
+    until("the file has it", || pair.seen()["services"][0]["port"] == 8080);
     work.close().expect("removed");
     assert_eq!(run.expect_end(), Some(0));
     assert_eq!(pair.seen()["services"][0]["port"], 8080);
@@ -139,19 +136,17 @@ fn tags_reach_the_other_agent() {
     chisme(pair.dir(0), &["tags", "set", "zone=eu-1", "rack=b7"]).expect_success();
     let listed = chisme(pair.dir(0), &["tags", "list"]).expect_success();
     assert_eq!(listed, "rack=b7\nzone=eu-1\n");
-    until("the other sees them", secs(5), || {
-        pair.seen()["tags"] == json!({ "zone": "eu-1", "rack": "b7" })
-    });
+    until("the other sees them", || pair.seen()["tags"] == json!({ "zone": "eu-1", "rack": "b7" }));
     let updated = format!("updated {}", pair.agents[0].name);
-    until("that is an event", secs(5), || pair.agents[1].since(mark).contains(&updated));
-    until("its own agent tells it too", DEADLINE, || pair.agents[0].since(0).contains(&updated));
+    until("that is an event", || pair.agents[1].since(mark).contains(&updated));
+    until("its own agent tells it too", || pair.agents[0].since(0).contains(&updated));
 
     chisme(pair.dir(0), &["tags", "unset", "rack"]).expect_success();
-    until("one is gone", secs(5), || pair.seen()["tags"] == json!({ "zone": "eu-1" }));
+    until("one is gone", || pair.seen()["tags"] == json!({ "zone": "eu-1" }));
     let tags = chisme_json(pair.dir(0), &["tags", "list", "--json"]);
     assert_eq!(tags, json!({ "zone": "eu-1" }));
     chisme(pair.dir(0), &["tags", "set", "--replace", "owner=me"]).expect_success();
-    until("it stands alone", secs(5), || pair.seen()["tags"] == json!({ "owner": "me" }));
+    until("it stands alone", || pair.seen()["tags"] == json!({ "owner": "me" }));
 }
 
 #[test]
@@ -161,7 +156,7 @@ fn service_is_registered_drained_and_removed() {
     let register = [&register[..], &["--meta", "proto=grpc", "--weight", "3"]].concat();
     chisme(pair.dir(0), &register).expect_success();
     let host = pair.addrs[0].split(':').next().expect("an address");
-    until("the other finds it", secs(5), || pair.instances(1) == [format!("{host}:8080")]);
+    until("the other finds it", || pair.instances(1) == [format!("{host}:8080")]);
     let rows = chisme_json(pair.dir(1), &["services", "--json"]);
     let service = json!({
         "name": "billing", "version": "2.3", "port": 8080, "status": "running", "weight": 3,
@@ -179,13 +174,13 @@ fn service_is_registered_drained_and_removed() {
     chisme(pair.dir(1), &["services", "deregister", "billing"]).expect_success();
 
     chisme(pair.dir(0), &["services", "drain", "billing"]).expect_success();
-    until("it is not routed to", secs(5), || pair.instances(1).is_empty());
+    until("it is not routed to", || pair.instances(1).is_empty());
     let rows = chisme_json(pair.dir(1), &["services", "--json"]);
     assert_eq!(rows[0]["service"]["status"], "draining");
     chisme(pair.dir(0), &["services", "status", "billing", "running"]).expect_success();
-    until("it is again", secs(5), || pair.instances(1).len() == 1);
+    until("it is again", || pair.instances(1).len() == 1);
     chisme(pair.dir(0), &["services", "deregister", "billing"]).expect_success();
-    until("it is gone", secs(5), || pair.seen()["services"] == json!([]));
+    until("it is gone", || pair.seen()["services"] == json!([]));
 }
 
 #[test]
@@ -213,7 +208,7 @@ fn configuration_file_sets_tags_and_services() {
     let text = "[tags]\nzone = 'eu-1'\n[[service]]\nname = 'billing'\nport = 8080\nweight = 2\n";
     fs::write(&config, text).expect("written");
     let pair = Pair::new(&["--config", config.to_str().expect("a path")]);
-    until("the other sees them", secs(5), || {
+    until("the other sees them", || {
         let seen = pair.seen();
         seen["tags"] == json!({ "zone": "eu-1" }) && seen["services"][0]["weight"] == 2
     });
@@ -229,7 +224,7 @@ fn record_is_limited_to_16_kib() {
     for key in ["a", "b", "c", "d"] {
         chisme(pair.dir(0), &["tags", "set", &format!("{key}={value}")]).expect_success();
     }
-    until("all four are seen", secs(5), || {
+    until("all four are seen", || {
         pair.seen()["tags"].as_object().is_some_and(|tags| tags.len() == 4)
     });
     let run = chisme(pair.dir(0), &["tags", "set", &format!("e={value}")]);

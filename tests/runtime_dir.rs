@@ -9,7 +9,7 @@ use tempfile::TempDir;
 
 use crate::harness::cli::CHISME;
 use crate::harness::run::clean;
-use crate::harness::{Agent, Program, Run, Spec, needs, secs, until};
+use crate::harness::{Agent, Program, Run, Spec, needs, until};
 
 const NOBODY: u32 = 65_534;
 
@@ -50,7 +50,7 @@ impl Directories {
     fn start_agent(&self) -> Program {
         let arguments = ["agent", "--sname", "own", "--connect", "none", "--bind", "127.0.0.1:0"];
         let agent = Program::start(self.command(&arguments).env("CHISME_COOKIE", "5a".repeat(32)));
-        until("commands reach the agent", secs(20), || self.status().stdout.contains("own@"));
+        until("commands reach the agent", || self.status().stdout.contains("own@"));
         agent
     }
 }
@@ -104,5 +104,5 @@ fn agent_moves_to_the_directory_of_a_new_login() {
     fs::create_dir(host.path("run/user")).expect("the directory is ours");
     let _agent = host.start_agent();
     fs::create_dir(host.path("run/user/0")).expect("the directory is ours");
-    until("it has moved", secs(30), || host.status().stdout.contains("/run/user/0/chisme/own@"));
+    until("it has moved", || host.status().stdout.contains("/run/user/0/chisme/own@"));
 }

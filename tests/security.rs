@@ -8,7 +8,6 @@ use std::time::Duration;
 use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, prlimit};
 use tempfile::TempDir;
 
-use crate::harness::wait::DEADLINE;
 use crate::harness::{
     Agent, Loopback, Relay, Spec, needs, secs, turn, until, whenever_until, write_private,
 };
@@ -30,8 +29,8 @@ impl Besieged {
         let loopback = Loopback::new();
         let one = Spec::named("n1").no_seeds().bind(&loopback.at(1)).start_ready();
         let two = Spec::named("n2").seeds(&[&loopback.at(1)]).bind(&loopback.at(2)).start_ready();
-        one.expect_view(&[&two.name], secs(10));
-        two.expect_view(&[&one.name], secs(10));
+        one.expect_view(&[&two.name]);
+        two.expect_view(&[&one.name]);
         let stranger = UdpSocket::bind((loopback.ip(66), 0)).expect("loopback");
         stranger.set_read_timeout(Some(Duration::from_millis(300))).expect("a timeout");
         Self { loopback, one, two, stranger }
@@ -49,7 +48,7 @@ impl Besieged {
         self.stranger.send_to(bytes, self.loopback.at(1)).expect("loopback takes it");
         let start: Vec<_> = bytes.iter().take(24).collect();
         let what = format!("{} bytes {start:02x?} are counted as {reasons:?}", bytes.len());
-        until(&what, secs(3), || count() > before);
+        until(&what, || count() > before);
     }
 
     /// Checks that the attacker got no answer.
@@ -105,9 +104,7 @@ fn flood_leaves_views_and_memory_unchanged() {
         let _ = siege.stranger.send_to(payload, target);
     }
     let after = resident_kib(&siege.one);
-    until("the agent answers its clients again", secs(10), || {
-        siege.one.run(&["nodes"]).succeeded()
-    });
+    until("the agent answers its clients again", || siege.one.run(&["nodes"]).succeeded());
     let counted: u64 = ANY.iter().map(|reason| siege.one.counter(reason)).sum();
     assert!(counted > 1000, "{counted} of {sent} were counted");
     assert!(after < before + 4096, "{before} KiB before, {after} KiB after {sent} datagrams");
@@ -143,8 +140,8 @@ impl Recorded {
         let one = Spec::named("n1").no_seeds().bind(&loopback.at(1)).args(arguments).start_ready();
         let two = Spec::named("n2").seeds(&[&loopback.at(1)]).bind(&loopback.at(2));
         let two = two.args(&["--advertise", &loopback.at(9)]).args(arguments).start_ready();
-        one.expect_view(&[&two.name], secs(10));
-        until("n1 has spoken to n2 through the relay", secs(20), || relay.seen().len() > 5);
+        one.expect_view(&[&two.name]);
+        until("n1 has spoken to n2 through the relay", || relay.seen().len() > 5);
         let datagrams = relay.seen();
         Self { loopback, relay, one, two, datagrams }
     }
@@ -157,7 +154,7 @@ impl Recorded {
             self.relay.send(datagram, at);
             // Send only as many at a time as the socket buffer holds.
             if sent % 64 == 0 || usize::try_from(sent) == Ok(datagrams.len()) {
-                until(what, secs(5), || rejected(to) >= before + sent);
+                until(what, || rejected(to) >= before + sent);
             }
         }
     }
@@ -181,7 +178,7 @@ fn encrypted_datagrams_hide_names() {
         for agent in [&tape.one, &tape.two] {
             agent.signal(Signal::HUP);
             let verb = if encrypt { "are encrypted" } else { "are no longer encrypted" };
-            agent.expect_log(&[verb], secs(5));
+            agent.expect_log(&[verb]);
             mark = tape.relay.seen().len();
         }
         // Datagrams from before the change may still be on their way.
@@ -189,7 +186,7 @@ fn encrypted_datagrams_hide_names() {
             let seen = tape.relay.seen().into_iter().skip(mark);
             seen.skip_while(|datagram| has_name(datagram) == encrypt).collect::<Vec<_>>()
         };
-        until("n1 has sent more", DEADLINE, || since_change().len() >= 3);
+        until("n1 has sent more", || since_change().len() >= 3);
         assert!(since_change().iter().all(|datagram| has_name(datagram) != encrypt));
     }
     for agent in [&tape.one, &tape.two] {
@@ -208,12 +205,12 @@ fn running_cluster_moves_to_required_encryption_without_downtime() {
         let spec = spec.seeds(&[&loopback.at(1)]);
         spec.args(&["--config", path.to_str().expect("text")]).start_ready()
     });
-    until("they see each other", secs(10), || agents.iter().all(|agent| agent.view().len() == 2));
+    until("they see each other", || agents.iter().all(|agent| agent.view().len() == 2));
     for (value, shown) in [("true", "true"), ("'required'", "required")] {
         write_private(&path, &format!("encrypt = {value}\n"));
         for agent in &agents {
             agent.signal(Signal::HUP);
-            until("the setting is applied", secs(10), || agent.status()["encrypt"] == shown);
+            until("the setting is applied", || agent.status()["encrypt"] == shown);
             for peer in agents.iter().filter(|peer| peer.name != agent.name) {
                 agent.run(&["ping", &peer.name]).expect_success();
                 peer.run(&["ping", &agent.name]).expect_success();
@@ -234,15 +231,15 @@ fn required_encryption_rejects_plain_datagrams() {
     let second = Spec::named("n2").seeds(&[&loopback.at(1)]).bind(&loopback.at(2));
     let plain = second.start_ready();
     let problem = format!("from {} were dropped (unencrypted): this agent has", loopback.ip(2));
-    until("n1 reports it", secs(10), || strict.status()["problems"].to_string().contains(&problem));
-    until("n2 has retried", secs(20), || strict.counter("rejected_unencrypted") > 1);
+    until("n1 reports it", || strict.status()["problems"].to_string().contains(&problem));
+    until("n2 has retried", || strict.counter("rejected_unencrypted") > 1);
     assert!(strict.view().is_empty() && plain.view().is_empty());
     assert_eq!(plain.counter("datagrams_received"), 0, "nothing was answered");
     assert!(plain.run(&["status"]).expect_success().contains("the seeds require encryption"));
 
     drop(plain);
     let encrypting = second.args(&["--encrypt", "true"]).start_ready();
-    strict.expect_view(&[&encrypting.name], secs(10));
+    strict.expect_view(&[&encrypting.name]);
     Spec::named("n3").args(&["--encrypt", "always"]).run().expect_refused(&["required"]);
 }
 
@@ -256,18 +253,18 @@ fn nodes_outside_of_allowed_networks_are_ignored() {
     // The address of the other family is not allowed, and does not matter.
     let two = Spec::named("n2").seeds(&[&loopback.at(1)]).bind(&loopback.at(2));
     let two = two.args(&["--bind", "[::1]:0"]).start_ready();
-    one.expect_view(&[&two.name], secs(10));
+    one.expect_view(&[&two.name]);
     let seeds = [&*loopback.at(1), &loopback.at(2)];
     let stranger = Spec::named("n3").seeds(&seeds).bind(&loopback.at(3)).start_ready();
-    two.expect_view(&[&one.name, &stranger.name], secs(10));
-    until("n1 has rejected it", secs(10), || one.counter("rejected_not_allowed") > 0);
+    two.expect_view(&[&one.name, &stranger.name]);
+    until("n1 has rejected it", || one.counter("rejected_not_allowed") > 0);
     whenever_until("n1 never sees it", secs(4), || one.view().len() == 1);
 
     let lost = Spec::named("n4").seeds(&[&loopback.at(1)]).bind(&loopback.at(4));
     let lost = lost.args(&["--allow", &only(9)]).start_ready();
-    lost.expect_log(&["allows only networks without its own address"], secs(5));
+    lost.expect_log(&["allows only networks without its own address"]);
     let reason = "outside of the networks that this node allows";
-    until("it says why it is alone", secs(5), || lost.run(&["status"]).stdout.contains(reason));
+    until("it says why it is alone", || lost.run(&["status"]).stdout.contains(reason));
 }
 
 /// Recorded datagrams of a member are rejected when they are replayed, truncated, or changed by one
@@ -308,8 +305,8 @@ fn recorded_datagrams_are_rejected_by_other_nodes() {
     tape.two.crash();
     let spec = tape.two.spec().clone();
     tape.two = spec.start_ready();
-    tape.two.expect_view(&[&tape.one.name], secs(10));
-    until("n1 has taken the new one in", secs(10), || tape.one.count("up", &tape.two.name) == 2);
+    tape.two.expect_view(&[&tape.one.name]);
+    until("n1 has taken the new one in", || tape.one.count("up", &tape.two.name) == 2);
     let (mark, other_mark) = (tape.one.mark(), tape.two.mark());
     tape.expect_rejected(
         "the next process with that name rejects them",
@@ -334,10 +331,10 @@ fn cluster_with_same_cookie_gets_no_answer() {
     let red = red.start_ready();
     let blue = Spec::named("blue").args(&["--cluster", "blue"]).seeds(&[&loopback.at(1)]);
     let blue = blue.bind(&loopback.at(2)).start_ready();
-    until("red has heard blue", secs(10), || red.counter("rejected_unknown_key") > 1);
+    until("red has heard blue", || red.counter("rejected_unknown_key") > 1);
     assert!(red.view().is_empty() && blue.view().is_empty());
     assert_eq!(blue.counter("datagrams_received"), 0, "nothing was answered");
-    red.expect_log(&["cookie", "cluster"], secs(5));
+    red.expect_log(&["cookie", "cluster"]);
 }
 
 /// A core dump would contain the cookie.
@@ -359,7 +356,7 @@ fn agent_leaves_no_core_dump() {
     let mut agent = Spec::named("n1").no_seeds().bind(&Loopback::new().at(1)).start_ready();
     allow(agent.pid());
     agent.signal(Signal::ABORT);
-    let status = agent.ended(secs(5));
+    let status = agent.ended();
     assert!(status.signal().is_some() && !status.core_dumped(), "{status:?}");
 }
 

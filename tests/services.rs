@@ -10,7 +10,6 @@ use serde_json::{Value, json};
 
 use crate::harness::cli::{CHISME, chisme_json, start};
 use crate::harness::http::Api;
-use crate::harness::wait::DEADLINE;
 use crate::harness::{Agent, Loopback, Program, Spec, chisme, secs, turn, until, whenever_until};
 
 /// An agent in a runtime directory that outlives it.
@@ -79,17 +78,17 @@ fn agent_restarts_with_all_its_services() {
     run(&["services", "drain", "file"]);
     let serve = [&["run", "--service", "web:19061", "--"][..], &web("19061")].concat();
     let _program = start(place.path(), &serve);
-    until("the web server runs", secs(10), || {
+    until("the web server runs", || {
         place.has(&["checked starting", "file draining", "mail running 2", "web running"])
     });
     run(&["services", "drain", "web"]);
     fs::write(works, "").expect("written");
-    until("nine checks have succeeded", secs(30), || {
+    until("nine checks have succeeded", || {
         place.has(&["checked running", "file draining", "mail running 2", "web draining"])
     });
     for end in [Agent::leave, Agent::crash] {
         run(&["services", "drain", "checked", "--until-restart"]);
-        until("others see it", secs(5), || {
+        until("others see it", || {
             place.has(&["checked draining", "file draining", "mail running 2", "web draining"])
         });
         end(&mut agent);
@@ -116,12 +115,12 @@ fn drain_ends_when_the_service_is_registered_again() {
     };
     write(1);
     let agent = place.start(&["--config", config.to_str().expect("text")]);
-    until("it runs", secs(10), || place.has(&["web running 1"]));
+    until("it runs", || place.has(&["web running 1"]));
     let run = |arguments: &[&str]| chisme(place.path(), arguments).expect_success();
     run(&["services", "drain", "web"]);
     write(2);
     agent.signal(Signal::HUP);
-    until("the file is read", secs(10), || place.services()[0].ends_with('2'));
+    until("the file is read", || place.services()[0].ends_with('2'));
     assert_eq!(place.services(), ["web draining 2"]);
     // First a new version, and then the same offer again.
     for _ in 0..2 {
@@ -140,9 +139,9 @@ fn agent_stays_in_reach_after_logout() {
     let agent = place.start(&[]);
     let serve = [&["run", "--service", "web:19062", "--"][..], &web("19062")].concat();
     let _program = start(place.path(), &serve);
-    until("it runs", secs(10), || place.has(&["web running"]));
+    until("it runs", || place.has(&["web running"]));
     fs::remove_dir_all(place.path()).expect("it is there");
-    agent.expect_log(&["the control socket was gone"], secs(10));
+    agent.expect_log(&["the control socket was gone"]);
     // Longer than the lease of the service.
     whenever_until("the service is registered", secs(12), || place.has(&["web running"]));
 }
@@ -160,14 +159,14 @@ fn upgrade_at_one_port_keeps_an_instance() {
         start(place.path(), &[&run[..], &check, &["python3", "-c", server]].concat())
     };
     let mut first = version("1");
-    until("the first version runs", secs(20), || place.has(&["web running 1"]));
+    until("the first version runs", || place.has(&["web running 1"]));
     let mut second = version("2");
-    until("others see the second version", secs(5), || place.has(&["web running 2"]));
+    until("others see the second version", || place.has(&["web running 2"]));
     // The first one renews its lease every 3 s.
     whenever_until("nothing changes", secs(7), || place.has(&["web running 2"]));
     second.signal(Signal::TERM);
     second.expect_end();
-    until("the first version is back", secs(5), || place.has(&["web running 1"]));
+    until("the first version is back", || place.has(&["web running 1"]));
     first.signal(Signal::TERM);
     first.expect_end();
     assert!(place.has(&[]));
@@ -199,14 +198,14 @@ fn signal_to_whole_group_arrives_once_after_drain() {
     std::os::unix::process::CommandExt::process_group(&mut command, 0);
     let program = Program::start(command.env("CHISME_RUNTIME_DIR", place.path()).args(run));
     program.expect("ready");
-    until("it runs", secs(10), || place.has(&["web running"]));
+    until("it runs", || place.has(&["web running"]));
     kill_process_group(program.pid(), Signal::TERM).expect("it runs");
     program.expect("SIGTERM True");
     whenever_until("there is one signal", secs(2), || {
         program.lines().iter().filter(|line| line.starts_with("SIGTERM")).count() == 1
     });
     program.signal(Signal::KILL);
-    until("the guard has killed it", secs(15), || !answers(19064));
+    until("the guard has killed it", || !answers(19064));
 }
 
 #[test]
@@ -217,13 +216,13 @@ fn program_below_a_shell_ends_with_chisme_run() {
         let script = format!("{}; echo ended", web("19065").join(" "));
         let run = ["run", "--service", "web:19065", "--", "sh", "-c", &script];
         let mut program = start(place.path(), &run);
-        until("it runs", secs(15), || place.has(&["web running"]));
+        until("it runs", || place.has(&["web running"]));
         program.signal(signal);
         program.expect_end();
         if signal == Signal::TERM {
             assert!(!answers(19065), "the port is free at once");
         }
-        until("the program has ended", secs(5), || !answers(19065));
+        until("the program has ended", || !answers(19065));
     }
 }
 
@@ -279,9 +278,9 @@ fn end_of_a_pod_refuses_no_request() {
         assert!(!found || answers(19066), "a request was refused");
         found
     };
-    until("others call it", secs(10), call);
+    until("others call it", call);
     chisme(place.path(), &["services", "drain", "billing"]).expect_success();
-    until("the others know that it drains", DEADLINE, || {
+    until("the others know that it drains", || {
         call();
         api.get("/v1/services").json()[0]["service"]["status"] == "draining"
     });

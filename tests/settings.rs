@@ -8,8 +8,8 @@ use tempfile::TempDir;
 
 use crate::harness::cli::CHISME;
 use crate::harness::run::clean;
-use crate::harness::wait::{DEADLINE, until_some};
-use crate::harness::{Agent, Loopback, Run, Spec, secs, until, write_private as write};
+use crate::harness::wait::until_some;
+use crate::harness::{Agent, Loopback, Run, Spec, until, write_private as write};
 
 fn name(agent: &Agent) -> String {
     agent.status()["name"].as_str().expect("a name").to_owned()
@@ -74,12 +74,12 @@ fn sighup_reads_the_seeds_again() {
     let two = Spec::named("n2").no_seeds().bind(&loopback.at(2)).start_ready();
     write(&path, &format!("bind = ['{}']\nconnect = ['{}']\n", loopback.at(1), loopback.at(2)));
     one.signal(Signal::HUP);
-    one.expect_view(&[&two.name], secs(10));
+    one.expect_view(&[&two.name]);
 
     write(&path, "connect = ['no seed at all']\n");
     one.signal(Signal::HUP);
-    one.expect_log(&["no seed at all"], secs(5));
-    two.expect_view(&[&one.name], secs(1));
+    one.expect_log(&["no seed at all"]);
+    two.expect_view(&[&one.name]);
 }
 
 #[test]
@@ -95,7 +95,7 @@ fn sighup_changes_cookie_without_losing_members() {
         if host == 1 { spec.no_seeds() } else { spec.seeds(&[&loopback.at(1)]) }.start_ready()
     };
     let agents = [start(1), start(2), start(3)];
-    until("they see each other", secs(10), || agents.iter().all(|agent| agent.view().len() == 2));
+    until("they see each other", || agents.iter().all(|agent| agent.view().len() == 2));
 
     // In production, all nodes would accept the new cookie first. Here all change at the same time.
     write(&path, "the cookie of tomorrow");
@@ -103,7 +103,7 @@ fn sighup_changes_cookie_without_losing_members() {
         agent.signal(Signal::HUP);
     }
     let newcomer = start(4);
-    until("the newcomer with the new cookie is in", secs(20), || newcomer.view().len() == 3);
+    until("the newcomer with the new cookie is in", || newcomer.view().len() == 3);
     for agent in &agents {
         assert!(!agent.changes().iter().any(|change| change.event == "down"), "{agent:?}");
         assert!(!agent.log().contains("the cookie of"), "{agent:?}");
@@ -135,13 +135,13 @@ fn sighup_refuses_half_a_file() {
     ] {
         write(&path, &cut);
         agent.signal(Signal::HUP);
-        agent.expect_log(&["SIGHUP: nothing is changed", &format!("has lost {lost}")], secs(5));
+        agent.expect_log(&["SIGHUP: nothing is changed", &format!("has lost {lost}")]);
     }
     let status = agent.status();
     assert_eq!((&status["keys"][0]["encrypts"], &status["seeds"][0]), (&true.into(), &().into()));
     write(&path, &lines.concat().replace("true", "false"));
     agent.signal(Signal::HUP);
-    agent.expect_log(&["no longer encrypted"], secs(5));
+    agent.expect_log(&["no longer encrypted"]);
 }
 
 #[test]
@@ -154,13 +154,13 @@ fn full_member_table_is_reported_by_status() {
         spec.bind(&loopback.at(host)).start_ready()
     };
     let two = join(2);
-    one.expect_view(&[&two.name], secs(10));
+    one.expect_view(&[&two.name]);
     let three = join(3);
-    until("the third node is turned away", secs(10), || one.counter("members_turned_away") > 0);
+    until("the third node is turned away", || one.counter("members_turned_away") > 0);
     assert_eq!(one.view().len(), 1);
     let status = one.run(&["status"]).expect_success();
     assert!(status.contains("--max-members"), "{status}");
-    three.expect_log(&["max_members"], secs(5));
+    three.expect_log(&["max_members"]);
 }
 
 #[test]
@@ -169,11 +169,11 @@ fn member_above_its_limit_warns() {
     let one = Spec::named("n1").no_seeds().bind(&loopback.at(1)).start_ready();
     let two = Spec::named("n2").seeds(&[&loopback.at(1)]).bind(&loopback.at(2));
     let two = two.args(&["--max-members", "1"]).start_ready();
-    two.expect_view(&[&one.name], secs(10));
+    two.expect_view(&[&one.name]);
     let three = Spec::named("n3").seeds(&[&loopback.at(1)]).bind(&loopback.at(3)).start_ready();
-    two.expect_view(&[&one.name, &three.name], secs(10));
-    two.expect_log(&["max_members"], secs(5));
-    until("the member is counted", secs(10), || two.counter("members_over_limit") == 1);
+    two.expect_view(&[&one.name, &three.name]);
+    two.expect_log(&["max_members"]);
+    until("the member is counted", || two.counter("members_over_limit") == 1);
     let status = two.run(&["status"]).expect_success();
     assert!(status.contains("--max-members"), "{status}");
 }
@@ -183,13 +183,13 @@ fn status_shows_whether_a_seed_has_answered() {
     let loopback = Loopback::new();
     let one = Spec::named("n1").seeds(&[&loopback.at(2)]).bind(&loopback.at(1)).start_ready();
     let seed = || one.status()["seeds"][0].clone();
-    until("the seed is looked up", secs(5), || seed()["last"] == "found");
+    until("the seed is looked up", || seed()["last"] == "found");
     assert!(seed()["answered"].is_null());
     assert_eq!(one.status()["unanswered"], 1);
     let status = one.run(&["status"]).expect_success();
     assert!(status.contains("no seed answers"), "{status}");
     let two = Spec::named("n2").no_seeds().bind(&loopback.at(2)).start_ready();
-    one.expect_view(&[&two.name], secs(20));
+    one.expect_view(&[&two.name]);
     assert!(seed()["answered"].is_string());
     assert_eq!(one.status()["unanswered"], 0);
 }
@@ -204,7 +204,7 @@ fn sighup_waits_until_the_file_is_written() {
     let second = first.replace("'a'", "'b'");
     let service = "[[service]]\nname = 'job'\nport = 8000\n";
     // The agent reads a file that has not changed for 300 ms. If a busy machine delays the writer so long, the test tries again.
-    let agent = until_some("the file is written without a long gap", DEADLINE, || {
+    let agent = until_some("the file is written without a long gap", || {
         write(&path, &format!("{first}{service}"));
         let agent = Spec::named("n1").args(&["--config", path.to_str().expect("text")]);
         let agent = agent.start_ready();
@@ -222,7 +222,7 @@ fn sighup_waits_until_the_file_is_written() {
         }
         Some(agent)
     });
-    agent.expect_log(&["the tags and services of the file are read anew"], DEADLINE);
+    agent.expect_log(&["the tags and services of the file are read anew"]);
     assert_eq!(agent.run(&["tags", "list"]).expect_success(), "zone=b\n");
     assert!(agent.run(&["services"]).expect_success().contains("job"));
 }
@@ -246,10 +246,10 @@ fn sighup_does_not_return_to_the_cookie_before_a_rotation() {
     let next = dir.path().join("next");
     write(&next, &"e3".repeat(32));
     agent.run(&["keys", "rotate", "--cookie-file", next.to_str().expect("text")]).expect_success();
-    until("it seals with the new key", secs(10), || seals() != before);
+    until("it seals with the new key", || seals() != before);
     let new = seals();
     write(&path, &format!("accept_cookie_file = '{}'\n{lines}", further.display()));
     agent.signal(Signal::HUP);
-    agent.expect_log(&["the accepted cookies stay as they are"], secs(5));
+    agent.expect_log(&["the accepted cookies stay as they are"]);
     assert_eq!(seals(), new);
 }

@@ -16,7 +16,7 @@ use tempfile::TempDir;
 use super::Spec;
 use super::cli;
 use super::run::Run;
-use super::wait::{DEADLINE, secs, until, until_some};
+use super::wait::{DEADLINE, until, until_some};
 
 /// The events of a suspicion that does not end with a Down.
 const SUSPICION: [&str; 3] = ["suspect", "busy", "recovered"];
@@ -138,9 +138,9 @@ impl Agent {
 
     /// Waits until exactly these members are up in its view.
     #[track_caller]
-    pub(crate) fn expect_view(&self, names: &[&str], deadline: Duration) {
+    pub(crate) fn expect_view(&self, names: &[&str]) {
         let wanted: BTreeSet<_> = names.iter().map(|&name| name.to_owned()).collect();
-        let end = Instant::now() + deadline;
+        let end = Instant::now() + DEADLINE;
         loop {
             let view = self.view();
             if view == wanted {
@@ -148,7 +148,7 @@ impl Agent {
             }
             assert!(
                 Instant::now() < end,
-                "after {deadline:?} {} should see exactly {wanted:?}; it sees {view:?}",
+                "after {DEADLINE:?} {} should see exactly {wanted:?}; it sees {view:?}",
                 self.name
             );
             std::thread::park_timeout(Duration::from_millis(20));
@@ -157,9 +157,9 @@ impl Agent {
 
     /// Waits for an event line.
     #[track_caller]
-    pub(crate) fn expect(&self, event: &str, peer: &str, deadline: Duration) -> Instant {
+    pub(crate) fn expect(&self, event: &str, peer: &str) -> Instant {
         let what = format!("{} prints {event} {peer}", self.name);
-        until_some(&what, deadline, || self.when(event, peer, 0))
+        until_some(&what, || self.when(event, peer, 0))
     }
 
     /// Returns its log so far.
@@ -169,9 +169,9 @@ impl Agent {
 
     /// Waits until its log contains all of `texts`.
     #[track_caller]
-    pub(crate) fn expect_log(&self, texts: &[&str], deadline: Duration) {
+    pub(crate) fn expect_log(&self, texts: &[&str]) {
         let what = format!("the log of {} contains {texts:?}", self.name);
-        until(&what, deadline, || {
+        until(&what, || {
             let log = self.log();
             texts.iter().all(|text| log.contains(text))
         });
@@ -224,7 +224,7 @@ impl Agent {
     pub(crate) fn freeze(&self) {
         self.signal(Signal::STOP);
         let tasks = format!("/proc/{}/task", self.pid().as_raw_nonzero());
-        until(&format!("{} has stopped", self.name), DEADLINE, || all_are_stopped(&tasks));
+        until(&format!("{} has stopped", self.name), || all_are_stopped(&tasks));
     }
 
     /// Resumes it with SIGCONT.
@@ -236,20 +236,20 @@ impl Agent {
     #[track_caller]
     pub(crate) fn leave(&mut self) {
         self.signal(Signal::TERM);
-        assert_eq!(self.expect_end(secs(5)), Some(0), "a graceful end:\n{}", self.log());
+        assert_eq!(self.expect_end(), Some(0), "a graceful end:\n{}", self.log());
     }
 
     /// Waits until it has ended, and returns its exit status.
     #[track_caller]
-    pub(crate) fn expect_end(&mut self, deadline: Duration) -> Option<i32> {
-        self.ended(deadline).code()
+    pub(crate) fn expect_end(&mut self) -> Option<i32> {
+        self.ended().code()
     }
 
     /// Waits until it has ended, and returns how.
     #[track_caller]
-    pub(crate) fn ended(&mut self, deadline: Duration) -> ExitStatus {
+    pub(crate) fn ended(&mut self) -> ExitStatus {
         let what = format!("{} has ended", self.name);
-        until_some(&what, deadline, || self.child.try_wait().expect("it is our child"))
+        until_some(&what, || self.child.try_wait().expect("it is our child"))
     }
 
     /// Returns whether it still runs.

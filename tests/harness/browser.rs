@@ -7,7 +7,7 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::wait::{secs, until};
+use super::wait::until;
 use super::{needs, turn};
 
 /// A page in a browser of its own. It is controlled by the DevTools protocol: JSON messages, each with a zero byte at its
@@ -101,7 +101,7 @@ impl Browser {
     /// Waits until the page contains a text that people see.
     #[track_caller]
     pub(crate) fn expect(&mut self, text: &str) {
-        until(&format!("the page shows {text:?}"), secs(20), || {
+        until(&format!("the page shows {text:?}"), || {
             let shown = self.ask("document.body?.innerText");
             shown.as_str().is_some_and(|shown| shown.contains(text))
         });

@@ -2,7 +2,6 @@
 
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
 use serde_json::Value;
 
@@ -53,8 +52,8 @@ impl Follower {
 
     /// Waits for a line that contains all of `texts`. Earlier lines are discarded.
     #[track_caller]
-    pub(crate) fn expect(&mut self, texts: &[&str], deadline: Duration) -> String {
-        until_some(&format!("a line contains {texts:?}"), deadline, || {
+    pub(crate) fn expect(&mut self, texts: &[&str]) -> String {
+        until_some(&format!("a line contains {texts:?}"), || {
             self.lines.try_iter().find(|line| texts.iter().all(|text| line.contains(text)))
         })
     }

@@ -4,14 +4,11 @@ use std::collections::BTreeSet;
 use std::ops::{Index, IndexMut};
 use std::time::{Duration, Instant};
 
-use super::wait::{DEADLINE, secs, until};
+use super::wait::{DEADLINE, until};
 use super::{Agent, Dns, Net, Spec};
 
 /// The DNS name with the addresses of the cluster's members.
 pub(crate) const NAME: &str = "cluster.test";
-
-/// The maximum time until all members have detected a crash (LAN preset, up to 32 nodes).
-pub(crate) const DETECTION: Duration = secs(12);
 
 /// The agents `n1`, `n2`, ... of one cluster.
 pub(crate) struct Cluster {
@@ -30,7 +27,7 @@ impl Cluster {
     #[track_caller]
     pub(crate) fn complete_from_dns(net: &Net, dns: &Dns, n: u8) -> Self {
         let mut cluster = Self::from_dns(net, dns, n);
-        cluster.expect_complete(secs(20));
+        cluster.expect_complete();
         cluster
     }
 
@@ -53,18 +50,18 @@ impl Cluster {
 
     /// Waits until each agent sees exactly all others.
     #[track_caller]
-    pub(crate) fn expect_complete(&mut self, deadline: Duration) {
+    pub(crate) fn expect_complete(&mut self) {
         for agent in &mut self.agents {
             agent.expect_ready();
         }
         let names = self.names();
-        self.expect_views(&names, deadline);
+        self.expect_views(&names);
     }
 
     /// Waits until each agent in `names` sees exactly the others in `names`, all at the same moment.
     #[track_caller]
-    pub(crate) fn expect_views(&self, names: &BTreeSet<String>, deadline: Duration) {
-        let end = Instant::now() + deadline;
+    pub(crate) fn expect_views(&self, names: &BTreeSet<String>) {
+        let end = Instant::now() + DEADLINE;
         loop {
             let mut wrong = Vec::new();
             for agent in &self.agents {
@@ -82,7 +79,7 @@ impl Cluster {
             }
             assert!(
                 Instant::now() < end,
-                "after {deadline:?} not all of {names:?} see each other; wrong views: {wrong:?}"
+                "after {DEADLINE:?} not all of {names:?} see each other; wrong views: {wrong:?}"
             );
             std::thread::park_timeout(Duration::from_millis(20));
         }
@@ -96,7 +93,7 @@ impl Cluster {
                 continue;
             }
             let what = format!("{} prints {event} {peer}", agent.name);
-            until(&what, DEADLINE, || agent.when(event, peer, mark).is_some());
+            until(&what, || agent.when(event, peer, mark).is_some());
         }
     }
 

@@ -115,7 +115,7 @@ impl Dns {
         let process = self.process.as_mut().expect("just started");
         let hosts = self.host.as_ref().map(|host| host.namespace.clone());
         let port = format!("{:04X}", self.at.port());
-        until("dnsmasq listens", Duration::from_secs(10), || {
+        until("dnsmasq listens", || {
             let ended = process.try_wait().expect("it is our child");
             assert!(ended.is_none(), "dnsmasq ended with {ended:?}");
             if hosts.is_none() {

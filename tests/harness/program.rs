@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::wait::{DEADLINE, until_some};
+use super::wait::until_some;
 
 /// A process, and the lines that it has printed. Dropping it kills the process.
 pub(crate) struct Program {
@@ -33,7 +33,7 @@ impl Program {
     /// Waits for a line that contains `text`, and returns it. Skips the first `mark` lines.
     #[track_caller]
     pub(crate) fn expect_after(&self, mark: usize, text: &str) -> String {
-        until_some(&format!("a line with {text:?} in {:#?}", self.lines()), DEADLINE, || {
+        until_some(&format!("a line with {text:?} in {:#?}", self.lines()), || {
             self.lines().into_iter().skip(mark).find(|line| line.contains(text))
         })
     }
@@ -47,7 +47,7 @@ impl Program {
     /// Waits until the program has ended, and returns its exit status.
     #[track_caller]
     pub(crate) fn expect_end(&mut self) -> Option<i32> {
-        let status = until_some("the program has ended", DEADLINE, || {
+        let status = until_some("the program has ended", || {
             self.process.try_wait().expect("it is our child")
         });
         status.code()

@@ -127,7 +127,7 @@ fn threads_of(process: u32) -> String {
 }
 
 fn text_of(reader: JoinHandle<Vec<u8>>) -> String {
-    until("the pipe is closed", Duration::from_secs(5), || reader.is_finished());
+    until("the pipe is closed", || reader.is_finished());
     let bytes = reader.join().expect("the reader does not panic");
     String::from_utf8_lossy(&bytes).into_owned()
 }

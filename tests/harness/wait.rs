@@ -14,38 +14,28 @@ pub(crate) const fn secs(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
 
-/// Waits until `condition` returns true, and returns how long that took.
+/// Waits until `condition` returns true.
 ///
 /// # Panics
-/// If that takes longer than `deadline`. The message contains `what`.
+/// If that takes longer than [`DEADLINE`]. The message contains `what`.
 #[track_caller]
-pub(crate) fn until(
-    what: &str,
-    deadline: Duration,
-    mut condition: impl FnMut() -> bool,
-) -> Duration {
-    let started = Instant::now();
-    until_some(what, deadline, || condition().then_some(()));
-    started.elapsed()
+pub(crate) fn until(what: &str, mut condition: impl FnMut() -> bool) {
+    until_some(what, || condition().then_some(()));
 }
 
 /// Waits until `look` returns a value.
 ///
 /// # Panics
-/// If that takes longer than `deadline`. The message contains `what`.
+/// If that takes longer than [`DEADLINE`]. The message contains `what`.
 #[track_caller]
-pub(crate) fn until_some<T>(
-    what: &str,
-    deadline: Duration,
-    mut look: impl FnMut() -> Option<T>,
-) -> T {
-    let end = Instant::now() + deadline;
+pub(crate) fn until_some<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
+    let end = Instant::now() + DEADLINE;
     loop {
         let started = Instant::now();
         if let Some(found) = look() {
             return found;
         }
-        assert!(Instant::now() < end, "after {deadline:?} still waiting until {what}");
+        assert!(Instant::now() < end, "after {DEADLINE:?} still waiting until {what}");
         rest_after(started);
     }
 }

@@ -9,7 +9,7 @@ use tempfile::TempDir;
 
 use crate::chisme_sim;
 use crate::harness::run::{Run, clean};
-use crate::harness::wait::{secs, until_some};
+use crate::harness::wait::until_some;
 
 const SPLIT: &str = r#"
 why = "A cut heals. Nothing else."
@@ -216,10 +216,10 @@ fn ctrl_c_prints_results_so_far() {
         let ticks: u64 = stat.split_whitespace().nth(13)?.parse().ok()?;
         (ticks > 200).then_some(())
     };
-    until_some("some runs have ended", secs(60), has_worked);
+    until_some("some runs have ended", has_worked);
     let pid = Pid::from_raw(child.id().cast_signed()).expect("a process");
     kill_process(pid, Signal::INT).expect("it runs");
-    let status = until_some("it has ended", secs(20), || child.try_wait().expect("our child"));
+    let status = until_some("it has ended", || child.try_wait().expect("our child"));
     assert_eq!(status.code(), Some(130));
     let table = std::io::read_to_string(child.stdout.take().expect("piped")).expect("text");
     assert!(table.contains("split") && table.contains("RUNS"), "{table}");
@@ -295,7 +295,7 @@ fn closed_stdout_changes_no_result() {
     let mut command = place.command(&["run", "split", "--report", page.to_str().expect("text")]);
     let mut child = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("starts");
     drop(child.stdout.take());
-    let status = until_some("it has ended", secs(60), || child.try_wait().expect("our child"));
+    let status = until_some("it has ended", || child.try_wait().expect("our child"));
     assert_eq!(status.code(), Some(1));
     assert!(page.is_file(), "the report is written");
 }
@@ -340,9 +340,9 @@ fn interrupted(mut command: Command) -> (Option<i32>, String) {
         let mask = u64::from_str_radix(mask, 16).ok()?;
         (mask & (1 << (Signal::INT.as_raw() - 1)) != 0).then_some(())
     };
-    until_some("it handles SIGINT", secs(20), caught);
+    until_some("it handles SIGINT", caught);
     kill_process(pid, Signal::INT).expect("it runs");
-    let status = until_some("it has ended", secs(20), || child.try_wait().expect("our child"));
+    let status = until_some("it has ended", || child.try_wait().expect("our child"));
     let err = std::io::read_to_string(child.stderr.take().expect("piped")).expect("text");
     (status.code(), err)
 }

@@ -10,7 +10,7 @@ use crate::chisme_sim;
 use crate::harness::browser::Browser;
 use crate::harness::program::Program;
 use crate::harness::run::{Run, clean};
-use crate::harness::wait::{DEADLINE, secs, until, until_some};
+use crate::harness::wait::{until, until_some};
 
 /// The story of the detector that the user has chosen.
 const STORY: &str = "document.getElementById('story').innerText";
@@ -79,7 +79,7 @@ impl Playground {
     fn step(&mut self) {
         let before = self.time();
         self.press("Step");
-        until("the step is made", DEADLINE, || self.time() > before);
+        until("the step is made", || self.time() > before);
     }
 
     /// Returns whether a script is true in the page.
@@ -105,7 +105,7 @@ fn buttons_of_the_playground_cause_faults() {
     let counted = "(() => { const took = /down, ([0-9.]+ s) after/.exec(document.getElementById('story').innerText)[1]; \
          const [detection, downs, suspicions, sent] = [...document.querySelectorAll('#runs dd')].map(one => one.innerText); \
          return detection === took && downs === '0' && suspicions === '0' && parseInt(sent) > 0; })()";
-    until("the counters have changed", secs(10), || all.is(counted));
+    until("the counters have changed", || all.is(counted));
     all.press("Restart");
     all.page.expect("All others see n3.");
     all.press("Freeze");
@@ -196,7 +196,7 @@ fn playground_works_by_keyboard() {
     }
     let drawn = "(() => { const canvas = document.querySelector('#stage canvas'); \
          return canvas.getContext('2d').getImageData(0, 0, canvas.width, canvas.height).data.some(Boolean); })()";
-    until("datagrams are drawn", secs(10), || all.is(drawn));
+    until("datagrams are drawn", || all.is(drawn));
     all.page.press_key("e");
     assert!(
         !all.is(
@@ -213,7 +213,7 @@ fn playground_works_by_keyboard() {
     assert_eq!(all.page.ask("document.getElementById('play').innerText"), "Play");
     let paused = all.time();
     all.page.press_key(".");
-    until("it makes a step", secs(10), || all.time() > paused);
+    until("it makes a step", || all.time() > paused);
     // The map says what a cell means.
     all.page.ask("document.querySelector('#runs canvas').focus()");
     for key in ["ArrowDown", "ArrowDown", "ArrowUp", "ArrowRight", "ArrowLeft"] {
@@ -244,17 +244,17 @@ fn playground_fits_phone_and_dark_system() {
          .observe(document.getElementById('link'), { childList: true })",
     );
     all.press("Copy link");
-    until("the button confirms it", DEADLINE, || all.is("window.wasCopied"));
+    until("the button confirms it", || all.is("window.wasCopied"));
     assert!(all.is("navigator.clipboard.readText().then(text => text === location.href)"));
 
     all.page.become_phone();
     all.set("count", "64");
     let count = "document.querySelectorAll('.node').length";
-    until("the cluster has 64 nodes", secs(20), || all.page.ask(count) == 64);
+    until("the cluster has 64 nodes", || all.page.ask(count) == 64);
     // Nothing covers the middle of a button, and a finger can hit it.
     let reachable = "(button => { const { left, top, width, height } = button.getBoundingClientRect(); \
          return width >= 24 && height >= 24 && button.contains(document.elementFromPoint(left + width / 2, top + height / 2)); })";
-    until("all nodes have their place", secs(10), || {
+    until("all nodes have their place", || {
         all.is(&format!("[...document.querySelectorAll('.node')].every({reachable})"))
     });
     assert!(all.is(&format!("{reachable}({kill})")));
@@ -285,14 +285,14 @@ fn playground_goes_back_and_changes_the_past() {
     all.press("Pause");
     let paused = all.time();
     all.press("Step");
-    until("a step takes half a second", secs(10), || (all.time() - paused - 0.5).abs() < 0.01);
+    until("a step takes half a second", || (all.time() - paused - 0.5).abs() < 0.01);
     all.set("scrub", "1000");
-    until("the page shows the past", secs(10), || all.time() < 0.01);
+    until("the page shows the past", || all.time() < 0.01);
     assert_eq!(all.page.ask(STORY), "Nothing yet: all nodes see each other.");
     // As if the process had never been killed.
     all.press("Undo");
     all.press("Play");
-    until("the time passes", secs(20), || all.time() > paused);
+    until("the time passes", || all.time() > paused);
     let story = all.page.ask(STORY);
     assert!(!story.as_str().expect("text").contains("n3"), "{story}");
     // The address of the page has the whole session, for servers with other settings too.
@@ -324,7 +324,7 @@ fn playground_shows_how_a_message_spreads() {
     all.press("Send message");
     all.step();
     all.page.expect("All others have the message of n3");
-    until("each node is marked", secs(5), || {
+    until("each node is marked", || {
         all.page.ask("document.querySelectorAll('.node.informed').length") == json!(8)
     });
     all.finish();
@@ -341,7 +341,7 @@ fn playground_compares_detectors_and_saves_what_happened() {
     }
     let titles = "[...document.querySelectorAll('#runs h2')].map(title => title.innerText)";
     let expected = ["chisme", "preset fast", "preset local", "preset wan", "foca alone"];
-    until("each detector has a card", secs(20), || all.page.ask(titles) == json!(expected));
+    until("each detector has a card", || all.page.ask(titles) == json!(expected));
     all.press("Pause");
     all.press("n3");
     all.press("Kill");
@@ -363,7 +363,7 @@ fn playground_compares_detectors_and_saves_what_happened() {
     let report = files.path().join("playground.html");
     saved(&report);
     let mut page = open_report(&report).expect("it is installed");
-    until("the report has all detectors", secs(20), || page.ask(titles) == json!(expected));
+    until("the report has all detectors", || page.ask(titles) == json!(expected));
     all.finish();
 }
 
@@ -399,7 +399,7 @@ fn report_shows_the_history_of_a_run() {
     page.press_key(" ");
     page.expect("Pause");
     page.become_phone();
-    until("it fits on a phone", secs(10), || {
+    until("it fits on a phone", || {
         page.ask("document.documentElement.scrollWidth <= 360") == json!(true)
     });
     assert_eq!(page.errors(), [Value::Null; 0]);
@@ -427,7 +427,7 @@ fn playground_adds_faults_to_those_of_a_scenario() {
     all.page.expect("Network: 30 % loss, 50 ms latency");
     // The network acts on all clusters, so some nodes are suspected although they run.
     let suspicions = "[...document.querySelectorAll('#runs dd')][2].innerText !== '0'";
-    until("some nodes are suspected", secs(20), || all.is(suspicions));
+    until("some nodes are suspected", || all.is(suspicions));
     // 2 % and 28.57 % of the rest are 30 %.
     let added = "JSON.parse(decodeURIComponent(location.hash.slice(1))).faults[0].is.loss";
     assert_eq!(all.page.ask(added), 0.285_714);
@@ -436,5 +436,5 @@ fn playground_adds_faults_to_those_of_a_scenario() {
 
 fn saved(path: &Path) -> String {
     let read = || std::fs::read_to_string(path).ok().filter(|text| !text.is_empty());
-    until_some(&format!("{path:?} is saved"), secs(20), read)
+    until_some(&format!("{path:?} is saved"), read)
 }
