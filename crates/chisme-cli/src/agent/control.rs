@@ -3,8 +3,9 @@
 //! When a user logs out, their runtime directory goes, and the socket with it. When they log in again, it comes back.
 
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::net::UnixListener;
 use tokio::sync::watch;
 
@@ -83,7 +84,7 @@ impl Control {
 
     /// Describes this agent again if its cookie comes from another file now, or if the description is gone.
     fn describe(&mut self) {
-        let used = self.cookie_file.lock().expect("no holder of the lock panics").used.clone();
+        let used = self.cookie_file.lock().used.clone();
         // Some systems remove old files from /tmp.
         if used != self.node.cookie_file || !self.claim.is_described() {
             self.node.cookie_file = used;

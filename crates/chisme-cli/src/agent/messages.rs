@@ -4,9 +4,10 @@
 //! that is not known any more, it is told that messages are missing.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use chisme::{Cluster, MessageKind, Messages, Received};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use crate::api::wire::{MessageEvent, MessageLine};
@@ -107,7 +108,7 @@ impl RecentMessages {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no holder of the lock panics")
+        self.state.lock()
     }
 }
 

@@ -4,12 +4,13 @@
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use metrics::{
     Counter, Gauge, Histogram, HistogramFn, Key, KeyName, Metadata, Recorder, SharedString, Unit,
 };
+use parking_lot::Mutex;
 
 /// The upper limits of the buckets of each histogram. All our histograms are about round trips, in seconds.
 const LIMITS: [f64; 7] = [0.000_1, 0.000_5, 0.002, 0.01, 0.05, 0.2, 1.0];
@@ -47,7 +48,7 @@ struct Samples(Arc<Mutex<Buckets>>);
 impl HistogramFn for Samples {
     fn record(&self, value: f64) {
         let bucket = LIMITS.partition_point(|limit| *limit < value);
-        let mut buckets = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut buckets = self.0.lock();
         buckets.counts[bucket] += 1;
         buckets.sum += value;
     }
@@ -57,14 +58,14 @@ impl Metrics {
     /// Returns all metrics as text.
     pub(crate) fn render(&self) -> String {
         let mut text = String::new();
-        for (name, family) in &*self.0.lock().unwrap_or_else(PoisonError::into_inner) {
+        for (name, family) in &*self.0.lock() {
             family.print(name, &mut text).expect("a string takes everything");
         }
         text
     }
 
     fn describe(&self, name: &KeyName, help: &SharedString) {
-        let mut families = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut families = self.0.lock();
         families.entry(name.as_str().to_owned()).or_default().help = help.to_string();
     }
 
@@ -78,7 +79,7 @@ impl Metrics {
             write!(labels, "{separator}{}=\"{value}\"", label.key())
                 .expect("a string takes everything");
         }
-        let mut families = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut families = self.0.lock();
         let family = families.entry(key.name().to_owned()).or_default();
         family.series.entry(labels).or_insert(new).clone()
     }
@@ -148,7 +149,7 @@ impl Series {
                 writeln!(text, "{name}{braces} {value}")
             }
             Self::Histogram(buckets) => {
-                let buckets = buckets.lock().unwrap_or_else(PoisonError::into_inner).clone();
+                let buckets = buckets.lock().clone();
                 buckets.print(name, labels, &braces, text)
             }
         }

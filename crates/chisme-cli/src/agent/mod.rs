@@ -27,7 +27,7 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::process::ExitCode;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::Context;
@@ -35,6 +35,7 @@ use chisme::proto::{Sibling, StopReason};
 use chisme::seed::ResolverSettings;
 use chisme::{Builder, Cluster, Cookie, Events, NodeName, Record, StartError};
 use chisme_terminal::{Table, complain, out, stdout_has_colours, with_causes};
+use parking_lot::Mutex;
 use tokio::net::{TcpListener, UnixListener};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -363,7 +364,7 @@ async fn start(
     siblings: watch::Receiver<Vec<Sibling>>,
 ) -> anyhow::Result<Cluster> {
     let mut builder = builder(settings, record, cookies).siblings(siblings);
-    if cookies.file.lock().expect("no holder of the lock panics").path.is_some() {
+    if cookies.file.lock().path.is_some() {
         let file = Arc::clone(&cookies.file);
         builder = builder.save_cookie(move |cookie| save(&file, &cookie));
     }
@@ -429,7 +430,7 @@ fn builder(settings: &Settings, record: &Record, cookies: &Cookies) -> Builder {
 
 /// Saves the cookie that a member has sent, and returns whether that succeeded.
 fn save(file: &Mutex<CookieFile>, cookie: &Cookie) -> bool {
-    let saved = file.lock().expect("no holder of the lock panics").save(cookie);
+    let saved = file.lock().save(cookie);
     match &saved {
         Ok(()) => {
             tracing::info!("a member has changed the cookie, and the cookie file has the new one")
@@ -457,7 +458,7 @@ async fn journal(mut events: Events, state: Arc<AgentState>, stdout: Option<Line
     let mut dropped = 0;
     while let Some(event) = events.next().await {
         let at = SystemTime::now();
-        state.notices.lock().expect("no holder of the lock panics").add(&event, at);
+        state.notices.lock().add(&event, at);
         let lines = state.timeline.add(&event, at);
         let Some(stdout) = &stdout else { continue };
         for line in &lines {

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::bail;
 use chisme::{Cluster, ClusterName, Cookie, Encryption, Record, RecordEdit};
 use chisme_terminal::{UsageError, system};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::state::{AgentState, Origins};
@@ -163,7 +164,7 @@ impl Reloader {
         // Compare the file with what it contained last, not with the key in use: an agent that cannot save cookies must not
         // return to its old one when other settings change. This comes before reading, because a member may change the
         // cookie at any time.
-        let saved = self.cookies.file.lock().expect("no holder of the lock panics").saved.take();
+        let saved = self.cookies.file.lock().saved.take();
         if let Some(saved) = saved {
             self.cookies.primary.cookie = saved;
         }
@@ -198,14 +199,14 @@ impl Reloader {
         }
         cluster.refresh_seeds().await?;
 
-        let before = state.origins.lock().expect("no holder of the lock panics").keys.clone();
+        let before = state.origins.lock().keys.clone();
         let origins = Origins::of(&settings, &cookies, cluster, &before).await;
-        *state.origins.lock().expect("no holder of the lock panics") = origins;
+        *state.origins.lock() = origins;
         state.services.set_file(&settings).await;
         self.settings = settings;
         // The node saves its cookies by this copy.
         let file = Arc::clone(&self.cookies.file);
-        *file.lock().expect("no holder of the lock panics") = CookieFile::of(&self.settings);
+        *file.lock() = CookieFile::of(&self.settings);
         self.cookies = Cookies { file, ..cookies };
         self.dir_changes.send_replace(());
         Ok(())

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex as StdMutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use chisme::{ChangeError, Cluster, RecordEdit, Service, ServiceStatus};
@@ -34,7 +34,7 @@ pub(crate) struct Services {
     cluster: Cluster,
     /// Those with a lease or a check, by name. The others are only in the record of the node.
     supervised: Mutex<BTreeMap<String, Supervised>>,
-    store: StdMutex<Store>,
+    store: parking_lot::Mutex<Store>,
     /// Where leases and checks run, whichever thread registers them.
     runtime: Handle,
 }
@@ -217,7 +217,7 @@ impl Services {
         Arc::new(Self {
             cluster,
             supervised: Mutex::default(),
-            store: StdMutex::new(store),
+            store: parking_lot::Mutex::new(store),
             runtime: Handle::current(),
         })
     }
@@ -232,18 +232,18 @@ impl Services {
         for (name, service) in supervised {
             saved.insert(name.clone(), service.saved());
         }
-        let mut store = self.store.lock().expect("no holder of the lock panics");
+        let mut store = self.store.lock();
         store.save(&self.cluster.record(), saved);
     }
 
     /// The runtime directory is at another place.
     pub(crate) fn move_saved(&self, path: PathBuf) {
-        self.store.lock().expect("no holder of the lock panics").move_to(path);
+        self.store.lock().move_to(path);
     }
 
     /// The configuration file was read again.
     pub(crate) async fn set_file(&self, settings: &Settings) {
-        self.store.lock().expect("no holder of the lock panics").set_file(settings);
+        self.store.lock().set_file(settings);
         self.save().await;
     }
 

@@ -1,10 +1,11 @@
 //! The state that the parts of a running agent share, and its `status` report.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Instant, SystemTime};
 
 use chisme::{Cluster, KeyId, MemberState, Stopped};
+use parking_lot::Mutex;
 
 use super::messages::RecentMessages;
 use super::metrics::Metrics;
@@ -103,7 +104,7 @@ impl AgentState {
     pub(crate) async fn report(&self) -> Result<StatusReport, Stopped> {
         let status = self.cluster.status().await?;
         let snapshot = self.cluster.snapshot();
-        let origins = self.origins.lock().expect("no holder of the lock panics").clone();
+        let origins = self.origins.lock().clone();
 
         let mut down = 0;
         let mut left = 0;
@@ -149,7 +150,7 @@ impl AgentState {
             counters,
         };
         report.problems = notices::problems(&report);
-        let notices = self.notices.lock().expect("no holder of the lock panics");
+        let notices = self.notices.lock();
         report.problems.extend(notices.mismatches(SystemTime::now()));
         report.notices = notices.list();
         Ok(report)

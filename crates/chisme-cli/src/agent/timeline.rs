@@ -4,10 +4,11 @@
 //! names the last id that it knows, and gets what it has missed.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use chisme::{Cluster, Event};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use super::notices;
@@ -134,7 +135,7 @@ impl Timeline {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no holder of the lock panics")
+        self.state.lock()
     }
 }
 

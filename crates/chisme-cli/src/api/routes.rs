@@ -536,7 +536,7 @@ async fn add_key(State(shared): State<Shared>, Secret(new): Secret) -> Response 
         },
         None => {
             // This agent is the one that has to save it.
-            let file = shared.agent.cookie_file.lock().expect("no holder of the lock panics");
+            let file = shared.agent.cookie_file.lock();
             if let Some(why) = file.other_use() {
                 return invalid(format!("{why}: give each cluster a file of its own"));
             }

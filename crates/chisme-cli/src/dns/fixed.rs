@@ -2,12 +2,13 @@
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
 use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::RecordType;
+use parking_lot::Mutex;
 
 use super::answer::{Answer, Record, Target, Zone, before};
 use super::names::Domain;
@@ -43,7 +44,7 @@ impl FixedZone {
         let entries: Arc<Mutex<Vec<Entry>>> = Arc::default();
         let published = Arc::clone(&entries);
         sockets.serve(move |message, transport| {
-            let entries = published.lock().expect("no holder of the lock panics");
+            let entries = published.lock();
             answer(&zone, &entries, message, transport)
         })?;
         Ok(Self { addr, entries })
@@ -51,7 +52,7 @@ impl FixedZone {
 
     /// Replaces all records.
     pub(crate) fn publish(&self, entries: &[Entry]) {
-        *self.entries.lock().expect("no holder of the lock panics") = entries.to_vec();
+        *self.entries.lock() = entries.to_vec();
     }
 }
 

@@ -33,7 +33,7 @@ use crate::panics::{self, Panicked};
 const STOP_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The number of connections that the kernel keeps until they are accepted.
-const BACKLOG: u32 = 1024;
+const BACKLOG: u32 = 4096;
 
 /// How many unsent bytes the kernel takes for a connection. Its default is megabytes, even if the client reads nothing.
 #[cfg(target_os = "linux")]
