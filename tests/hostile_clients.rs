@@ -12,7 +12,7 @@ use socket2::{Domain, Socket, Type};
 
 use crate::harness::http::Api;
 use crate::harness::wait::DEADLINE;
-use crate::harness::{Agent, Loopback, Spec, until, whenever_until};
+use crate::harness::{Agent, Loopback, Spec, turn, until, whenever_until};
 
 /// More connections than a listener keeps.
 const FLOOD: usize = 1400;
@@ -132,6 +132,7 @@ fn duration_that_overflows_is_a_bad_request() {
 
 #[test]
 fn thousand_blocking_queries_wait() {
+    turn::take();
     let target = Target::start();
     let path = target.blocking_query();
     let waiting: Vec<TcpStream> = (0..1000).map(|_| target.send(2, &path)).collect();
@@ -151,10 +152,12 @@ fn thousand_blocking_queries_wait() {
 
 #[test]
 fn flood_of_connections_evicts_only_its_own() {
+    turn::take();
     let target = Target::start();
     let mut innocent = target.send(3, "/v1/events");
     let flood: Vec<TcpStream> = (0..FLOOD).map(|_| target.send(2, "/v1/events")).collect();
     until("the limit is reached", || target.evictions() > 0);
+    let silent: Vec<_> = (0..200).map(|_| TcpStream::connect(target.http)).collect();
     // Also a probe from the address of the flood gets in.
     for host in [2, 4] {
         body(&target.get(host, "/v1/health"));
@@ -164,7 +167,7 @@ fn flood_of_connections_evicts_only_its_own() {
     let mut events = String::new();
     innocent.read_to_string(&mut events).expect("its connection is open");
     assert!(events.contains("event: stopped"), "{events}");
-    drop(flood);
+    drop((flood, silent));
 }
 
 #[test]
@@ -183,6 +186,7 @@ fn lists_that_nobody_reads_hold_up_no_other_client() {
 
 #[test]
 fn readers_run_on_no_thread_of_checks_or_leases() {
+    turn::take();
     let target = Target::start();
     target.publish_long_lists();
     let before = cpu_of_main_thread(&target.agent);

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
@@ -17,6 +17,14 @@ const OBSERVATION: Duration = secs(6);
 
 /// Less than the interval at which an agent reads its runtime directory without an event.
 const WITHOUT_POLL: Duration = secs(30);
+
+/// Waits for a condition that the agent's slow poll would also bring about, but later.
+#[track_caller]
+fn before_next_poll(what: &str, condition: impl FnMut() -> bool) {
+    let started = Instant::now();
+    until(what, condition);
+    assert!(started.elapsed() < WITHOUT_POLL, "only a poll has found that {what}");
+}
 
 /// Returns how often each thread has gone to sleep, by thread id.
 fn sleeps(agent: &Agent) -> BTreeMap<String, u64> {
@@ -104,7 +112,7 @@ fn sleeping_agent_notices_changes_of_its_runtime_directory() {
     let first = Spec::named("n1").no_seeds().bind(&loopback.at(1)).runtime_dir(&run).start_ready();
     until("it sleeps", || observe(&first).len() <= 1);
     fs::rename(&run, dir.path().join("gone")).expect("it is there");
-    until("it has a new socket", WITHOUT_POLL, || chisme(&run, &["status"]).succeeded());
+    before_next_poll("it has a new socket", || chisme(&run, &["status"]).succeeded());
 
     // The new directory is watched, too: n1 tells a caller the port of a sibling that starts later.
     until("it sleeps again", || observe(&first).len() <= 1);
@@ -115,7 +123,7 @@ fn sleeping_agent_notices_changes_of_its_runtime_directory() {
     let _sibling = sibling.runtime_dir(&run).start_ready();
     let caller = Spec::named("n3").no_seeds().bind(&loopback.at(3)).start_ready();
     let peer = format!("n2@{}", loopback.at(1));
-    until("the caller finds the sibling", WITHOUT_POLL, || {
+    before_next_poll("the caller finds the sibling", || {
         caller.run(&["connect", &peer]).succeeded()
     });
 }

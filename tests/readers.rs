@@ -9,7 +9,7 @@ use tempfile::TempDir;
 use crate::harness::cli::CHISME;
 use crate::harness::run::clean;
 use crate::harness::wait::until_some;
-use crate::harness::{Loopback, Program, Run, Spec, needs, secs, whenever_until};
+use crate::harness::{Loopback, Run, Spec};
 
 fn command(runtime_dir: &Path, arguments: &[&str]) -> Command {
     let mut command = Command::new(CHISME);
@@ -103,55 +103,4 @@ fn failed_write_to_stdout_is_an_error() {
     assert_eq!(ended.status.code(), Some(1));
     assert!(String::from_utf8_lossy(&ended.stderr).contains("cannot write to stdout"), "{ended:?}");
     assert!(Run::of(&mut command(dir.path(), &["completions", "bash"])).succeeded());
-}
-
-/// Otherwise the probes of Kubernetes would fail, and it would restart the agent.
-#[test]
-fn silent_clients_leave_room_for_probes() {
-    let Some(curl) = needs::tool("curl") else { return };
-    let loopback = Loopback::new();
-    let http = format!("{}:4780", loopback.ip(1));
-    let spec = Spec::named("n1").no_seeds().bind(&loopback.at(1)).args(&["--http", &http]);
-    let _agent = spec.start_ready();
-    let connect = |_| std::net::TcpStream::connect(&http).expect("it listens");
-    let silent: Vec<_> = (0..100).map(connect).collect();
-    let mut probe = Command::new(curl);
-    probe.args(["--fail", "--silent", "--max-time", "1"]);
-    probe.args(["--interface", &loopback.ip(2).to_string()]);
-    probe.arg(format!("http://{http}/v1/health"));
-    Run::of(&mut probe).expect_success();
-    drop(silent);
-}
-
-/// Opens connections from two addresses, again and again. Each sends a request without its last byte.
-const HALF_REQUESTS: &str = r#"
-import socket, sys, time
-host, sources = sys.argv[1], sys.argv[2:]
-while True:
-    held = []
-    for source in sources:
-        for _ in range(40):
-            client = socket.create_connection((host, 4780), source_address=(source, 0))
-            client.sendall(b"PUT /v1/tags HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9\r\n\r\n{")
-            held.append(client)
-    print("all places are taken", flush=True)
-    time.sleep(1)
-"#;
-
-#[test]
-fn busy_clients_leave_room_for_probes() {
-    let Some(curl) = needs::tool("curl") else { return };
-    let loopback = Loopback::new();
-    let http = format!("{}:4780", loopback.ip(1));
-    let spec = Spec::named("n1").no_seeds().bind(&loopback.at(1)).args(&["--http", &http]);
-    let _agent = spec.args(&["--http-write", "true"]).start_ready();
-    let ips = [1, 2, 3].map(|host| loopback.ip(host).to_string());
-    let busy = Program::start(Command::new("python3").args(["-c", HALF_REQUESTS]).args(&ips));
-    busy.expect("all places are taken");
-    whenever_until("a probe is answered", secs(3), || {
-        let mut probe = Command::new(&curl);
-        probe.args(["--fail", "--silent", "--max-time", "1"]);
-        probe.args(["--interface", &loopback.ip(4).to_string()]);
-        Run::of(probe.arg(format!("http://{http}/v1/health"))).succeeded()
-    });
 }

@@ -1,6 +1,5 @@
 //! A zone with given records, for the demo. An agent answers from what it knows instead.
 
-use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -97,20 +96,6 @@ impl Entry {
             Record::Address(IpAddr::V6(_)) => RecordType::AAAA,
             Record::Target(_) => RecordType::SRV,
             Record::Start => RecordType::SOA,
-        }
-    }
-}
-
-impl fmt::Display for Entry {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let name = format!("{}.", self.name);
-        write!(f, "{name:<26} {:<5} ", self.kind().to_string())?;
-        match &self.record {
-            Record::Address(ip) => write!(f, "{ip}"),
-            Record::Target(Target { priority, weight, port, name, .. }) => {
-                write!(f, "{priority} {weight} {port} {name}.")
-            }
-            Record::Start => Ok(()),
         }
     }
 }
