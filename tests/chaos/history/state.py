@@ -78,6 +78,8 @@ class ClusterState:
 
     def view_mismatch(self) -> str | None:
         for agent in self.agents:
+            if agent.keys is None:
+                return f"n{agent.node} does not answer"
             seen = {member.node: member for member in agent.members}
             for expected in self.expected_members:
                 member = seen.pop(expected.node, None)

@@ -141,7 +141,8 @@ async def _observe_agent(cluster: Cluster, host: Host) -> AgentState:
     try:
         members = await _members(host)
         return AgentState(host.node, members, answer, await _latest(host), await _keys(host))
-    except RequestFailed:
+    except RequestFailed as error:
+        print(f"{cluster.recorder.now():6.0f} s  n{host.node} does not answer: {error}", flush=True)
         return AgentState(host.node, members=[], dns=answer, latest={}, keys=None)
 
 
