@@ -81,7 +81,7 @@ def single_leader(history: History) -> Cases:
 
 @promise(
     Kind.SAFETY,
-    Quote(Guide.CAPACITY, "the agent alone, which keeps fewer than 250 descriptors"),
+    Quote(Guide.CAPACITY, "The node itself keeps fewer than 250 descriptors"),
     Quote(Guide.ARCHITECTURE, "a faulty member or a flood cannot exhaust memory"),
     Quote(Guide.AGENT, "SIGTERM and Ctrl-C leave gracefully"),
 )
