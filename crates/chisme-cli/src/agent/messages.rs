@@ -128,12 +128,14 @@ impl MessageReader {
     pub(crate) async fn next(&mut self) -> Option<(String, MessageLine)> {
         loop {
             self.added.borrow_and_update();
+            // Read first, because another thread may add the last messages and end the stream in between.
+            let has_ended = self.recent.lock().has_ended;
             if let Some(line) = self.next_known() {
                 // More lines belong to this one. A client that loses its connection before them must start again.
                 let id = if self.first.is_empty() { self.position() } else { "start".to_owned() };
                 return Some((id, line));
             }
-            if self.recent.lock().has_ended {
+            if has_ended {
                 return None;
             }
             self.added.changed().await.ok()?;

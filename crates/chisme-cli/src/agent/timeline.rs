@@ -162,11 +162,13 @@ impl Reader {
     pub(crate) async fn next(&mut self) -> Option<(String, EventLine)> {
         loop {
             self.added.borrow_and_update();
+            // Read first, because another thread may add the last event and end the timeline in between.
+            let has_ended = self.timeline.lock().has_ended;
             if let Some((number, line)) = self.next_known() {
                 self.known = Some(number);
                 return Some((self.timeline.id(number), line));
             }
-            if self.timeline.lock().has_ended {
+            if has_ended {
                 return None;
             }
             self.added.changed().await.ok()?;
