@@ -7,7 +7,7 @@ use crate::harness::needs;
 
 #[test]
 fn checkers_detect_broken_promises_and_quote_the_guides() {
-    let Some(python) = needs::tool("python3") else { return };
+    let Some(python) = needs::python(10) else { return };
     let output = Command::new(python)
         .args(["-B", "-m", "unittest"])
         .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/chaos"))

@@ -2,17 +2,16 @@
 //!
 //! `tests/measure/readers.py` measures how long requests take under the same attacks.
 
-use std::io::{Read, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::time::{Duration, Instant};
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::{Value, json};
 use socket2::{Domain, Socket, Type};
 
 use crate::harness::http::Api;
 use crate::harness::wait::DEADLINE;
-use crate::harness::{Agent, Loopback, Spec, turn, until, whenever_until};
+use crate::harness::{Agent, Loopback, Spec, needs, secs, turn, until};
 
 /// More connections than a listener keeps.
 const FLOOD: usize = 1400;
@@ -27,9 +26,6 @@ struct Target {
 
 impl Target {
     fn start() -> Self {
-        // The clients need more file descriptors than a shell usually grants.
-        let maximum = getrlimit(Resource::Nofile).maximum;
-        setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).expect("allowed");
         let loopback = Loopback::new();
         let http = SocketAddr::from((loopback.ip(1), 4780));
         let dns = SocketAddr::from((loopback.ip(1), 8600));
@@ -132,9 +128,13 @@ fn duration_that_overflows_is_a_bad_request() {
 
 #[test]
 fn thousand_blocking_queries_wait() {
+    if !needs::open_files(4096) {
+        return;
+    }
     turn::take();
     let target = Target::start();
     let path = target.blocking_query();
+    let started = Instant::now();
     let waiting: Vec<TcpStream> = (0..1000).map(|_| target.send(2, &path)).collect();
     // Requests of one address take their turns in order, so the others wait by now.
     body(&target.get(2, "/v1/members"));
@@ -143,6 +143,7 @@ fn thousand_blocking_queries_wait() {
         let mut rows = body(&read(stream));
         if rows == json!([]) {
             // A query ends after 20 s, which a slow machine may need to get here.
+            assert!(started.elapsed() >= secs(20), "the query has not waited");
             rows = body(&target.get(2, &path));
         }
         assert_eq!(rows[0]["Service"]["Port"], 80);
@@ -152,9 +153,12 @@ fn thousand_blocking_queries_wait() {
 
 #[test]
 fn flood_of_connections_evicts_only_its_own() {
+    if !needs::open_files(4096) {
+        return;
+    }
     turn::take();
     let target = Target::start();
-    let mut innocent = target.send(3, "/v1/events");
+    let innocent = target.send(3, "/v1/events");
     let flood: Vec<TcpStream> = (0..FLOOD).map(|_| target.send(2, "/v1/events")).collect();
     until("the limit is reached", || target.evictions() > 0);
     let silent: Vec<_> = (0..200).map(|_| TcpStream::connect(target.http)).collect();
@@ -163,25 +167,30 @@ fn flood_of_connections_evicts_only_its_own() {
         body(&target.get(host, "/v1/health"));
         body(&target.get(host, "/v1/members"));
     }
-    target.agent.run(&["leave"]).expect_success();
-    let mut events = String::new();
-    innocent.read_to_string(&mut events).expect("its connection is open");
-    assert!(events.contains("event: stopped"), "{events}");
     drop((flood, silent));
+    target.put("/v1/tags", &json!({ "zone": "eu-1" }));
+    let mut lines = BufReader::new(innocent).lines().map(|line| line.expect("it is open"));
+    assert!(lines.any(|line| line == "event: updated"), "the other address was evicted");
 }
 
 #[test]
 fn lists_that_nobody_reads_hold_up_no_other_client() {
+    turn::take();
     let target = Target::start();
     target.publish_long_lists();
-    let mut unread: Vec<TcpStream> = (0..60).map(|_| target.send(2, "/v1/prometheus")).collect();
-    for stream in &mut unread {
-        stream.read_exact(&mut [0; 12]).expect("each list has begun");
-    }
-    for host in [2, 3] {
-        let rows = body(&target.get(host, "/v1/prometheus"));
-        assert_eq!(rows.as_array().map(Vec::len), Some(64));
-    }
+    // The agent closes an unread list after 5 s. An attempt that takes so long proves nothing, and is repeated.
+    until("others are served while all unread lists are open", || {
+        let mut unread: Vec<TcpStream> =
+            (0..60).map(|_| target.send(2, "/v1/prometheus")).collect();
+        for stream in &mut unread {
+            stream.peek(&mut [0]).expect("each list has begun");
+        }
+        for host in [2, 3] {
+            let rows = body(&target.get(host, "/v1/prometheus/s1"));
+            assert_eq!(rows.as_array().map(Vec::len), Some(1));
+        }
+        read(unread.swap_remove(0)).ends_with("}]")
+    });
 }
 
 #[test]
@@ -230,7 +239,8 @@ fn check_that_a_frozen_agent_reads_late_does_not_fail() {
     let (mut request, _) = service.accept().expect("a check");
     target.agent.freeze();
     let status = || Api::of(target.agent.dir()).get("/v1/services").json();
-    whenever_until("the timeout passes", Duration::from_millis(3200), || true);
+    // The length of the freeze is the input of this test: longer than the timeout.
+    std::thread::sleep(Duration::from_millis(3200));
     target.agent.thaw();
     // The agent has run since, and has seen that the time has passed.
     assert_eq!(status()[0]["service"]["status"], "starting");

@@ -5,12 +5,14 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::net::UdpSocket;
 use std::time::{Duration, Instant};
 
+use rustix::process::Pid;
 use tempfile::TempDir;
 
 use crate::harness::cli::chisme_json;
-use crate::harness::{Agent, Loopback, Spec, chisme, secs, until};
+use crate::harness::{Agent, Loopback, Spec, chisme, needs, secs, until};
 
 /// The length of one observation. It covers several probe periods.
 const OBSERVATION: Duration = secs(6);
@@ -26,23 +28,26 @@ fn before_next_poll(what: &str, condition: impl FnMut() -> bool) {
     assert!(started.elapsed() < WITHOUT_POLL, "only a poll has found that {what}");
 }
 
+/// The line of `/proc/PID/status` that counts how often a thread has gone to sleep.
+const SLEEPS: &str = "voluntary_ctxt_switches:";
+
 /// Returns how often each thread has gone to sleep, by thread id.
 fn sleeps(agent: &Agent) -> BTreeMap<String, u64> {
     let mut sleeps = BTreeMap::new();
     let tasks = fs::read_dir(format!("/proc/{}/task", agent.pid().as_raw_nonzero()));
     for task in tasks.expect("it runs").flatten() {
         let status = fs::read_to_string(task.path().join("status")).unwrap_or_default();
-        if let Some(count) = field(&status, "voluntary_ctxt_switches:") {
+        if let Some(count) = field(&status, SLEEPS) {
             sleeps.insert(task.file_name().to_string_lossy().into_owned(), count);
         }
     }
     sleeps
 }
 
-/// Returns the number of `read` system calls. None unless the test runs as root, because the agent is not dumpable.
-fn reads(agent: &Agent) -> Option<u64> {
-    let io = fs::read_to_string(format!("/proc/{}/io", agent.pid().as_raw_nonzero())).ok()?;
-    field(&io, "syscr:")
+/// Returns the number of `read` system calls. Needs root, because the agent is not dumpable.
+fn reads(agent: &Agent) -> u64 {
+    let io = fs::read_to_string(format!("/proc/{}/io", agent.pid().as_raw_nonzero()));
+    field(&io.expect("root may read it"), "syscr:").expect("a counter")
 }
 
 fn field(text: &str, name: &str) -> Option<u64> {
@@ -59,6 +64,14 @@ fn observe(agent: &Agent) -> Vec<u64> {
     }
     wake_ups.retain(|count| *count > 0);
     wake_ups
+}
+
+/// Observes a process. Returns whether its main thread has slept throughout. The node has another thread.
+pub(crate) fn main_thread_sleeps(process: Pid) -> bool {
+    let path = format!("/proc/{}/status", process.as_raw_nonzero());
+    let before = field(&fs::read_to_string(&path).expect("it runs"), SLEEPS);
+    std::thread::sleep(OBSERVATION);
+    before == field(&fs::read_to_string(&path).expect("it runs"), SLEEPS)
 }
 
 /// Returns how many reasons to wake up the protocol has given the agent.
@@ -92,16 +105,24 @@ fn idle_agent_wakes_only_for_datagrams_and_probes() {
 
 #[test]
 fn idle_agent_polls_neither_files_nor_addresses() {
+    if !rustix::process::getuid().is_root() {
+        return needs::say_skipped("only root can count the reads of an agent");
+    }
     // With these settings, the agent follows the addresses of its host. Without seeds, it sends nothing.
     let guessing = Spec::named("n1").no_seeds().bind("0.0.0.0:0").start_ready();
     let following = Spec::named("n2").no_seeds().bind("127.0.0.1:0");
     let following = following.args(&["--advertise", "127.0.0.0/8"]).start_ready();
-    until("they read nothing, and at most the node's thread wakes", || {
+    let bound =
+        guessing.status()["bound"][0].as_str().expect("an address").replace("0.0.0.0", "127.0.0.1");
+    let sender = UdpSocket::bind("127.0.0.1:0").expect("loopback");
+    until("they read nothing, and n2 sleeps", || {
         let before = [reads(&guessing), reads(&following)];
-        let wake_ups = observe(&following);
+        // A node checks its addresses when it is awake anyway.
+        sender.send_to(&[], &bound).expect("loopback takes it");
+        let has_slept = main_thread_sleeps(following.pid());
         let after = [reads(&guessing), reads(&following)];
-        println!("{wake_ups:?} wake-ups; reads: {before:?}, then {after:?}");
-        wake_ups.len() <= 1 && before == after
+        println!("slept: {has_slept}; reads: {before:?}, then {after:?}");
+        has_slept && before == after
     });
 }
 
@@ -110,12 +131,12 @@ fn sleeping_agent_notices_changes_of_its_runtime_directory() {
     let (loopback, dir) = (Loopback::new(), TempDir::new().expect("a directory"));
     let run = dir.path().join("run");
     let first = Spec::named("n1").no_seeds().bind(&loopback.at(1)).runtime_dir(&run).start_ready();
-    until("it sleeps", || observe(&first).len() <= 1);
+    until("it sleeps", || main_thread_sleeps(first.pid()));
     fs::rename(&run, dir.path().join("gone")).expect("it is there");
     before_next_poll("it has a new socket", || chisme(&run, &["status"]).succeeded());
 
     // The new directory is watched, too: n1 tells a caller the port of a sibling that starts later.
-    until("it sleeps again", || observe(&first).len() <= 1);
+    until("it sleeps again", || main_thread_sleeps(first.pid()));
     let name = format!("n2@{}", loopback.ip(1));
     let sibling =
         Spec::plain(&name).args(&["--name", &name]).cookie("a cookie that only the tests know");

@@ -10,6 +10,7 @@ use tempfile::TempDir;
 use crate::harness::cli::CHISME;
 use crate::harness::run::clean;
 use crate::harness::{Agent, Program, Run, Spec, needs, until};
+use crate::idle::main_thread_sleeps;
 
 const NOBODY: u32 = 65_534;
 
@@ -102,7 +103,8 @@ fn root_finds_the_system_agent_despite_other_directories() {
 fn agent_moves_to_the_directory_of_a_new_login() {
     let Some(host) = Directories::new() else { return };
     fs::create_dir(host.path("run/user")).expect("the directory is ours");
-    let _agent = host.start_agent();
+    let agent = host.start_agent();
+    until("it sleeps", || main_thread_sleeps(agent.pid()));
     fs::create_dir(host.path("run/user/0")).expect("the directory is ours");
     until("it has moved", || host.status().stdout.contains("/run/user/0/chisme/own@"));
 }

@@ -4,6 +4,8 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
 /// Returns whether this test can create network namespaces and filter their traffic.
 pub(crate) fn namespaces() -> bool {
     let mut missing = Vec::new();
@@ -39,6 +41,30 @@ pub(crate) fn python_module(name: &str) -> bool {
         cannot_run(&format!("`python3 -m {name}` does not work"));
     }
     works
+}
+
+/// Returns the path of `python3`, if it has at least the version 3.`minor`.
+pub(crate) fn python(minor: u8) -> Option<PathBuf> {
+    let python = tool("python3")?;
+    if !succeeds(
+        "python3",
+        &["-c", &format!("import sys; assert sys.version_info >= (3, {minor})")],
+    ) {
+        cannot_run(&format!("`python3` is older than 3.{minor}"));
+        return None;
+    }
+    Some(python)
+}
+
+/// Raises the limit of open files as far as possible. Returns whether it is at least `count` then.
+pub(crate) fn open_files(count: u64) -> bool {
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    if maximum.is_some_and(|maximum| maximum < count) {
+        cannot_run(&format!("the hard limit of open files is below {count}"));
+        return false;
+    }
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).expect("it is allowed");
+    true
 }
 
 /// Returns the path of a browser, if one is installed.
@@ -119,7 +145,8 @@ fn cannot_run(reasons: &str) {
     say_skipped(reasons);
 }
 
-fn say_skipped(reasons: &str) {
+/// Reports that this test does not run here.
+pub(crate) fn say_skipped(reasons: &str) {
     say(&format!("SKIPPED {}: {reasons}", std::thread::current().name().unwrap_or("?")));
 }
 
