@@ -34,10 +34,15 @@ jobs:
         if: ${{ !cancelled() }}
         run: |
           git diff --quiet || printf '````diff\n%s\n````\n' "$(git diff --unified=1)" >>"$GITHUB_STEP_SUMMARY"
-      - name: Keep the inputs that a fuzz target failed on
+      - name: Collect failing fuzz inputs and chaos histories
         if: ${{ failure() }}
+        run: |
+          mkdir "$RUNNER_TEMP/failures"
+          sudo find tests/fuzz /tmp -maxdepth 1 \( -name artifacts -o -name 'chisme-chaos-*' \) \
+            -exec tar -czf "$RUNNER_TEMP/failures/evidence.tar.gz" {} +
+      - if: ${{ failure() }}
         uses: actions/upload-artifact@v4
         with:
           name: ${{ matrix.job }}
-          path: tests/fuzz/artifacts
+          path: ${{ runner.temp }}/failures
           if-no-files-found: ignore

@@ -153,13 +153,17 @@ with tempfile.TemporaryDirectory() as folder:
         sign.touch()
         register(folder, 2, "--check", f"exec:test -e {sign}")
         sign.unlink()
-        report("check fails: out of the answers", f"{until(client, 1):.3f} s", "2.5 s")
+        check_seconds = until(client, 1)
+        report("check fails: out of the answers", f"{check_seconds:.3f} s", "2.5 s")
 
         command = ["curl", "--silent", "--fail", "--unix-socket", str(next(pathlib.Path(folder, "1").glob("*.sock")))]
         command += ["--request", "PUT", "--data", '{"port": 9000, "ttl": "1500ms"}', "http://localhost/v1/services/billing"]
         subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
         until(client, 2)
-        report("lease of 1.5 s is not renewed: out of the answers", f"{until(client, 1):.3f} s", "2 s")
+        lease_seconds = until(client, 1)
+        report("lease of 1.5 s is not renewed: out of the answers", f"{lease_seconds:.3f} s", "2 s")
+        if statistics.median(times) > 0.1 or check_seconds > 2.5 or lease_seconds > 2:
+            sys.exit("target missed: an instance has stayed in the answers for too long")
     finally:
         for process in agents.values():
             process.kill()

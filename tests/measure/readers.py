@@ -2,11 +2,13 @@
 """What hostile readers of `--http` and `--dns` do to an agent and to its other clients.
 
 readers.py [AGENTS [SECONDS]], by default 300 agents on loopback and 8 s for each attack. CHISME names the binary.
-Each agent offers one service. The first one is attacked, and also has 20 services with health checks.
-Exits with 1 if a probe misses its second, another client gets no answer, or a healthy service is reported as failing.
+Each agent offers one service. The first one is attacked, and also has 20 services with health checks and one with a lease.
+Exits with 1 if a probe misses its second, another client gets no answer, a check fails or the lease expires.
+FIGURES names a file to which the results are appended.
 """
 
 import asyncio
+import contextlib
 import http.client
 import json
 import multiprocessing
@@ -62,6 +64,28 @@ def serve_checks(server):
             connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
 
 
+def renew_lease():
+    """Is a healthy service with a lease of 2 s."""
+    while True:
+        client = http.client.HTTPConnection(TARGET, HTTP_PORT, 5, (BYSTANDER, 0))
+        with contextlib.suppress(OSError, http.client.HTTPException), contextlib.closing(client):
+            client.request("PUT", "/v1/services/leased", '{"port": 80, "ttl": "2s"}')
+            client.getresponse()
+        time.sleep(0.5)
+
+
+def faults(log):
+    """Returns how often a check has failed or a lease has expired."""
+    text = log.read_text()
+    return text.count(" fails: ") + text.count(" has expired")
+
+
+def figure(name, value):
+    if "FIGURES" in os.environ:
+        with open(os.environ["FIGURES"], "a") as figures:
+            print(f"{name} = {value}", file=figures)
+
+
 def get(path, source, timeout):
     """Returns the response and its body, or None if the request fails."""
     client = http.client.HTTPConnection(TARGET, HTTP_PORT, timeout, (source, 0))
@@ -95,6 +119,13 @@ async def read_all(path):
 async def read_nothing(path):
     _, writer = await send(HTTP_PORT, http_request(path))
     await asyncio.sleep(5)
+    writer.close()
+
+
+async def send_half(path):
+    request = f"PUT {path} HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9\r\n\r\n{{"
+    reader, writer = await send(HTTP_PORT, request.encode())
+    await reader.read()
     writer.close()
 
 
@@ -133,7 +164,7 @@ def time_requests(path, source, timeout, times):
 
 def measure(title, agent, log, *arguments):
     """Prints what others see during one attack. Returns whether all is well."""
-    failures = log.read_text().count(" fails: ")
+    failures = faults(log)
     attacker = multiprocessing.Process(target=attack, args=arguments)
     attacker.start()
     time.sleep(1)
@@ -146,15 +177,17 @@ def measure(title, agent, log, *arguments):
     attacker.kill()
     attacker.join()
     time.sleep(2)
-    failures = log.read_text().count(" fails: ") - failures
+    failures = faults(log) - failures
     missed = sum(seconds > 1 for seconds in probes)
     status = pathlib.Path(f"/proc/{agent.pid}/status").read_text()
     peak = int(status.split("VmHWM:")[1].split()[0]) / 1000
     print(
         f"{title}: {missed} of {len(probes)} probes missed their second (slowest {max(probes):.3f} s); "
-        f"slowest list of another client {max(lists):.3f} s; {failures} failed checks; peak memory {peak:.0f} MB",
+        f"slowest list of another client {max(lists):.3f} s; {failures} failed checks or leases; peak memory {peak:.0f} MB",
         flush=True,
     )
+    figure(f"{title}: missed probes", missed)
+    figure(f"{title}: failed checks or leases", failures)
     return missed == 0 and failures == 0 and max(lists) != float("inf")
 
 
@@ -173,6 +206,7 @@ def amplification():
             received += len(victim.recv(2048))
         time.sleep(max(0, started + (batch + 1) / 100 - time.monotonic()))
     print(f"30,000 forged DNS queries in {time.monotonic() - started:.1f} s: {received / sent:.1f} times the bytes")
+    figure("forged DNS queries: amplification", f"{received / sent:.0f}")
 
 
 def run(folder, agents):
@@ -181,7 +215,7 @@ def run(folder, agents):
     service.start()
     check = f'check = {{ target = "http://{TARGET}:{CHECKED_PORT}/" }}'
     config = "".join(f'[[service]]\nname = "checked{n}"\nport = 80\n{check}\n' for n in range(CHECKS))
-    listeners = ["--http", f"{TARGET}:{HTTP_PORT}", "--dns", f"{TARGET}:{DNS_PORT}"]
+    listeners = ["--http", f"{TARGET}:{HTTP_PORT}", "--dns", f"{TARGET}:{DNS_PORT}", "--http-write", "true"]
     agents.append(start_agent(folder, 0, config, *listeners))
     for number in range(1, AGENTS):
         agents.append(start_agent(folder, number, ""))
@@ -189,6 +223,7 @@ def run(folder, agents):
     while len(json.loads(get(LIST, BYSTANDER, 30)[1])) < AGENTS:
         assert time.monotonic() < end, "the cluster does not form"
         time.sleep(0.5)
+    multiprocessing.Process(target=renew_lease, daemon=True).start()
     index = get(LIST, BYSTANDER, 30)[0].getheader("x-consul-index")
 
     attacks = [
@@ -199,6 +234,8 @@ def run(folder, agents):
         ("60 unread lists", read_nothing, LIST, 60),
         ("1,000 blocking queries", read_all, f"{LIST}?index={index}", 1000),
         ("2,000 unread lists", read_nothing, LIST, 2000),
+        ("2,000 half requests", send_half, "/v1/tags", 2000),
+        ("200 clients of /v1/health", read_all, "/v1/health", 200),
     ]
     log = pathlib.Path(folder, "0", "log")
     results = [measure(title, agents[0], log, *arguments) for title, *arguments in attacks]
