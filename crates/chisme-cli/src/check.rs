@@ -31,7 +31,7 @@ const LONGEST_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 /// The maximum length of a check in bytes. The agent saves all checks whenever a service changes.
 const MAX_CHECK_BYTES: usize = 2048;
 
-/// A timeout is counted in so many steps. A stall of the agent uses up one of them, however long it lasts.
+/// The number of steps that a timeout is divided into. A stall of the agent uses up one of them, however long it lasts.
 const TIMEOUT_STEPS: u32 = 10;
 
 /// The maximum length of the name of a gRPC service. A longer one would need two bytes for its length.

@@ -58,7 +58,7 @@ impl Alarm {
     }
 }
 
-/// Tells when the addresses or routes of this host may have changed. Reading them takes dozens of system calls.
+/// Signals when the addresses or routes of this host may have changed. Reading them takes dozens of system calls.
 #[derive(Debug)]
 pub struct AddressWatch {
     netlink: Option<OwnedFd>,

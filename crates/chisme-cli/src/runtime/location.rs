@@ -24,7 +24,7 @@ pub(super) fn existing_default() -> Option<PathBuf> {
     }
 }
 
-/// Returns the default directory for an agent. It may not exist yet.
+/// Returns the default directory for an agent. Creates it if it is in the temporary folder, to learn whether the name is free.
 pub(super) fn default_for_agent() -> PathBuf {
     if let Some(path) = in_session().or_else(find_in_temp_dir) {
         return path;
