@@ -207,7 +207,7 @@ fn consul_client_waits_for_changes() {
     assert_eq!((index(&same), &same.body), (index(&first), &first.body));
 
     let changed = thread::spawn({
-        let (api, path) = (api.clone(), wait("20s"));
+        let path = wait("20s");
         move || api.get(&path)
     });
     agents[0].run(&["services", "drain", "web"]).expect_success();
