@@ -19,6 +19,7 @@ import subprocess
 import sys
 import tempfile
 import time
+import tomllib
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -115,7 +116,7 @@ def scenarios(simulator, job, *names):
         figures |= limits(name, result)
         if name in TABLES:
             figures |= TABLES[name](result)
-        for miss in no_longer_missed(result):
+        for miss in no_longer_missed(name, result):
             simulator.problems.append(f"{name}: {miss} is no longer missed: remove it from known_misses")
     record(job, f".ci/nightly {job}", figures)
 
@@ -137,14 +138,12 @@ def overview(name, result):
     return figures
 
 
-def known_misses(result):
-    """Returns the expectations of all runs that the scenario lists in `known_misses`, by key."""
-    misses = {}
-    for run in result["runs"]:
-        for line in run["expectations"]:
-            if line["known_miss"]:
-                misses.setdefault(line["what"], []).append(line)
-    return misses
+def known_misses(name, result):
+    """Returns the expectations of all runs for each key in the `known_misses` of the scenario file."""
+    # Not the flag `known_miss` of the results: `swarm` also sets it for some of the networks that it generates.
+    keys = tomllib.loads(Path("simulations", f"{name}.toml").read_text()).get("known_misses", [])
+    lines = [line for run in result["runs"] for line in run["expectations"]]
+    return {key: [line for line in lines if line["what"] == key] for key in keys}
 
 
 def limits(name, result):
@@ -154,7 +153,7 @@ def limits(name, result):
         for line in target["expectations"]:
             kind = "known miss: target" if line["known_miss"] else "target"
             figures[f"{name} {kind} {show_point(target['point'])} {line['what']}"] = show_limit(line, line["got"])
-    for what, lines in known_misses(result).items():
+    for what, lines in known_misses(name, result).items():
         missed = [line for line in lines if not line["met"]]
         figures[f"{name} known miss: {what} runs"] = f"{len(missed)} of {len(lines)}"
         # `quiet` is met or missed, and has no value.
@@ -164,8 +163,8 @@ def limits(name, result):
     return figures
 
 
-def no_longer_missed(result):
-    met = [what for what, lines in known_misses(result).items() if all(line["met"] for line in lines)]
+def no_longer_missed(name, result):
+    met = [what for what, lines in known_misses(name, result).items() if all(line["met"] for line in lines)]
     for target in result["targets"]:
         for line in target["expectations"]:
             if line["known_miss"] and line["met"]:
