@@ -251,6 +251,24 @@ fn check_that_a_frozen_agent_reads_late_does_not_fail() {
     assert!(first.contains("the service web works"), "{log}");
 }
 
+#[test]
+fn lease_outlasts_a_frozen_agent() {
+    let target = Target::start();
+    let offer = json!({ "port": 80, "ttl": "5s" });
+    target.put("/v1/services/web", &offer);
+    // A later request, so that the agent has begun to count before it is frozen.
+    target.put("/v1/tags", &json!({}));
+    target.agent.freeze();
+    // The length of the freeze is the input of this test: longer than the lease.
+    std::thread::sleep(Duration::from_millis(5200));
+    target.agent.thaw();
+    target.put("/v1/services/web", &offer);
+    // The log is in order, so an expiry would come before this line.
+    target.agent.run(&["leave"]).expect_success();
+    target.agent.expect_log(&["leaving"]);
+    assert!(!target.agent.log().contains("has expired"), "{}", target.agent.log());
+}
+
 fn srv_query(service: &str) -> Vec<u8> {
     let mut query = vec![0, 7, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0];
     for label in [service, "service", "chisme", "internal"] {

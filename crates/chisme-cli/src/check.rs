@@ -22,7 +22,9 @@ use rustix::io::Errno;
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpStream;
-use tokio::time::{MissedTickBehavior, sleep};
+use tokio::time::MissedTickBehavior;
+
+use crate::timeout::within;
 
 /// The limits of [`CheckPlan::interval`].
 const SHORTEST_INTERVAL: Duration = Duration::from_millis(200);
@@ -30,9 +32,6 @@ const LONGEST_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 
 /// The maximum length of a check in bytes. The agent saves all checks whenever a service changes.
 const MAX_CHECK_BYTES: usize = 2048;
-
-/// The number of steps that a timeout is divided into. A stall of the agent uses up one of them, however long it lasts.
-const TIMEOUT_STEPS: u32 = 10;
 
 /// The maximum length of the name of a gRPC service. A longer one would need two bytes for its length.
 const MAX_SERVICE: usize = 127;
@@ -294,22 +293,6 @@ pub(crate) async fn repeat(plan: CheckPlan, mut changed: impl AsyncFnMut(Result<
     }
 }
 
-/// Runs a check. None if it takes longer than `timeout`.
-///
-/// Only time in which the agent runs counts. While the agent is frozen or overloaded, it cannot send its request or read the
-/// response, and that says nothing about the service.
-async fn within<T>(timeout: Duration, check: impl Future<Output = T>) -> Option<T> {
-    tokio::pin!(check);
-    for _ in 0..TIMEOUT_STEPS {
-        tokio::select! {
-            biased;
-            result = &mut check => return Some(result),
-            () = sleep(timeout / TIMEOUT_STEPS) => {}
-        }
-    }
-    None
-}
-
 /// The latest results with the same outcome.
 #[derive(Debug, Default)]
 struct Streak {
@@ -427,19 +410,6 @@ mod tests {
         };
         let closed = timeout(Duration::from_secs(60), pipe.read(&mut [0; 1])).await;
         assert!(matches!(closed, Ok(Ok(0))), "the child runs on");
-    }
-
-    #[tokio::test]
-    async fn stall_of_the_agent_does_not_fail_a_check() {
-        let limit = Duration::from_millis(100);
-        let check = async {
-            tokio::task::yield_now().await;
-            // Nothing runs on this thread meanwhile, as in a frozen agent.
-            std::thread::sleep(2 * limit);
-            sleep(limit / 2).await;
-        };
-        assert_eq!(within(limit, check).await, Some(()));
-        assert_eq!(within(limit, std::future::pending::<()>()).await, None);
     }
 
     #[test]

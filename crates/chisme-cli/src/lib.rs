@@ -3,7 +3,7 @@
 //!
 //! `args` defines the command line, with all settings of the agent. `settings` and `config_file` read and check them, with the
 //! help of `cookie`, `names` and `host_addresses`. `agent` runs a node with them. `runtime` is the directory where commands
-//! find the agents, and `api` the HTTP API between them. `discovery` adds what Prometheus and Traefik ask, and `dns` answers questions by DNS. `check` tells whether a service works. `commands` has the client
+//! find the agents, and `api` the HTTP API between them. `discovery` adds what Prometheus and Traefik ask, and `dns` answers questions by DNS. `check` tells whether a service works, within a `timeout`. `commands` has the client
 //! commands. `listener` shares a socket fairly between its clients, `panics` decides what a panic costs, `init` does the duties of process 1 in a container, `interrupt` waits for
 //! signals that end a command, and `guard` stands
 //! between `chisme run` and its program. `child` keeps secrets from child processes. The cluster protocol is in the library `chisme`.
@@ -35,6 +35,7 @@ mod panics;
 mod runtime;
 mod settings;
 mod style;
+mod timeout;
 
 use std::ffi::OsString;
 use std::process::ExitCode;

@@ -13,12 +13,13 @@ use chisme::{ChangeError, Cluster, RecordEdit, Service, ServiceStatus};
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, watch};
 use tokio::task::JoinSet;
-use tokio::time::{sleep_until, timeout_at};
+use tokio::time::sleep_until;
 
 use super::saved::{SavedService, Store};
 use crate::api::wire::Offer;
 use crate::check;
 use crate::settings::Settings;
+use crate::timeout::within;
 
 /// The key in the metadata of a service that holds the reason why its check fails.
 pub(crate) const FAILURE_KEY: &str = "check";
@@ -500,8 +501,8 @@ impl Services {
 /// Deregisters a service when its last lease has expired.
 async fn expire(services: Weak<Services>, name: String, mut expiry: watch::Receiver<Instant>) {
     loop {
-        let last = *expiry.borrow_and_update();
-        if timeout_at(last.into(), expiry.changed()).await.is_err() {
+        let remaining = expiry.borrow_and_update().saturating_duration_since(Instant::now());
+        if within(remaining, expiry.changed()).await.is_none() {
             break;
         }
     }

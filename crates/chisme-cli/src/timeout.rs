@@ -1,0 +1,48 @@
+//! A timeout that counts only time in which the agent runs, for health checks and leases.
+//!
+//! While the agent is frozen or overloaded, it cannot read the response to a check or the renewal of a lease. That says
+//! nothing about the service.
+
+use std::time::Duration;
+
+use tokio::time::sleep;
+
+/// The number of steps that a timeout is divided into. A stall of the agent uses up one step, however long it lasts.
+const STEPS: u32 = 10;
+
+/// Waits for `work`. None if it takes longer than `timeout`.
+pub(crate) async fn within<T>(timeout: Duration, work: impl Future<Output = T>) -> Option<T> {
+    tokio::pin!(work);
+    for _ in 0..STEPS {
+        tokio::select! {
+            biased;
+            result = &mut work => return Some(result),
+            () = sleep(timeout / STEPS) => {}
+        }
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn stall_of_the_agent_does_not_count() {
+        let timeout = Duration::from_secs(1);
+        let work = async {
+            tokio::task::yield_now().await;
+            // No timer fires meanwhile, as in a frozen agent.
+            tokio::time::advance(10 * timeout).await;
+            sleep(timeout / 2).await;
+        };
+        assert_eq!(within(timeout, work).await, Some(()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn running_agent_waits_for_the_timeout_and_no_longer() {
+        let started = tokio::time::Instant::now();
+        assert_eq!(within(Duration::from_secs(2), std::future::pending::<()>()).await, None);
+        assert_eq!(started.elapsed().as_secs(), 2);
+    }
+}
