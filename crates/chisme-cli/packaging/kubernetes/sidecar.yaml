@@ -59,7 +59,7 @@ spec:
           # Kubernetes runs the hooks of all containers first, and stops the service afterwards. Meanwhile the others learn
           # that it takes no new requests.
           lifecycle: { preStop: { exec: { command: [/chisme, services, drain, billing, --until-restart] } } }
-          resources: { requests: { cpu: 10m, memory: 16Mi }, limits: { memory: 64Mi } }
+          resources: { requests: { cpu: 10m, memory: 16Mi }, limits: { memory: 128Mi } }
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

@@ -45,7 +45,7 @@ spec:
             - { name: http, protocol: TCP, containerPort: 4780 }
           readinessProbe: { httpGet: { path: /ready, port: http }, periodSeconds: 2 }
           livenessProbe: { httpGet: { path: /v1/health, port: http } }
-          resources: { requests: { cpu: 10m, memory: 16Mi }, limits: { memory: 64Mi } }
+          resources: { requests: { cpu: 10m, memory: 16Mi }, limits: { memory: 128Mi } }
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

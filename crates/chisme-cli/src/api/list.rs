@@ -7,15 +7,16 @@ use axum::Extension;
 use axum::body::Body;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
-use chisme::{Instance, Snapshot};
+use chisme::{Cluster, Instance, Snapshot};
 use serde::Serialize;
 
-use super::schedule::Retained;
+use super::retained::Retained;
 
-/// Responds with a list. `row` makes the row for a key when the client has read the rows before it, or leaves it out.
+/// Responds with a list from a snapshot of `cluster`. `row` makes the row for a key when the client has read the rows before it, or leaves it out.
 ///
 /// Keys are `Copy`, so that they own no memory that the listener cannot count.
 pub(crate) fn list<K, R>(
+    cluster: &Cluster,
     snapshot: Arc<Snapshot>,
     mut keys: Vec<K>,
     row: impl Fn(&Snapshot, K) -> Option<R> + Send + 'static,
@@ -25,7 +26,7 @@ where
     R: Serialize,
 {
     keys.shrink_to_fit();
-    let retained = Retained::new(&snapshot, size_of_val(keys.as_slice()));
+    let retained = Retained::new(cluster, &snapshot, size_of_val(keys.as_slice()));
     let rows = keys.into_iter().filter_map(move |key| row(&snapshot, key));
     let parts = json_array(rows).map(Ok::<_, Infallible>);
     let body = Body::from_stream(futures_util::stream::iter(parts));

@@ -2,11 +2,12 @@
 //!
 //! `openapi.json` describes it for its users. `wire` has the messages, and `routes` maps each path to a call of the library.
 //! `server` serves connections, `request` limits each request, and `schedule` chooses its thread. `list` writes long
-//! responses in parts. The commands use `client`.
+//! responses in parts, and `retained` estimates their memory. The commands use `client`.
 
 pub(crate) mod client;
 pub(crate) mod list;
 pub(crate) mod request;
+mod retained;
 pub(crate) mod routes;
 mod schedule;
 pub(crate) mod server;

@@ -272,7 +272,7 @@ async fn status(State(shared): State<Shared>) -> Result<Response, Panicked> {
 async fn members(State(shared): State<Shared>) -> Response {
     let snapshot = shared.agent.cluster.snapshot();
     let keys = (0..snapshot.live() + snapshot.departed().len()).collect();
-    list(snapshot, keys, |snapshot, index| {
+    list(&shared.agent.cluster, snapshot, keys, |snapshot, index| {
         snapshot.members().iter().chain(snapshot.departed()).nth(index).cloned()
     })
 }
@@ -280,7 +280,7 @@ async fn members(State(shared): State<Shared>) -> Response {
 async fn nodes(State(shared): State<Shared>) -> Response {
     let snapshot = shared.agent.cluster.snapshot();
     let keys = (0..snapshot.live()).collect();
-    list(snapshot, keys, |snapshot, index: usize| {
+    list(&shared.agent.cluster, snapshot, keys, |snapshot, index: usize| {
         let member = &snapshot.members()[index];
         if member.is_local { None } else { Some(member.name.to_string()) }
     })
@@ -356,7 +356,7 @@ async fn services(State(shared): State<Shared>) -> Response {
     for instances in snapshot.services().values() {
         keys.extend(InstanceKey::find_all(&snapshot, instances));
     }
-    list(snapshot, keys, |snapshot, key| key.instance(snapshot))
+    list(&shared.agent.cluster, snapshot, keys, |snapshot, key| key.instance(snapshot))
 }
 
 async fn instances(State(shared): State<Shared>, Path(name): Path<String>) -> Response {
@@ -366,7 +366,7 @@ async fn instances(State(shared): State<Shared>, Path(name): Path<String>) -> Re
     instances.shuffle(&mut rand::rng());
     instances.sort_by_key(|one| (!one.member.is_local, one.is_suspected()));
     let keys = InstanceKey::find_all(&snapshot, &instances);
-    list(snapshot, keys, |snapshot, key| key.instance(snapshot))
+    list(&shared.agent.cluster, snapshot, keys, |snapshot, key| key.instance(snapshot))
 }
 
 async fn register(

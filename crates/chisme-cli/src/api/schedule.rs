@@ -3,19 +3,17 @@
 //! Anybody may read, so each read runs on the listener's worker thread, where client addresses take turns. That includes
 //! its response body, one chunk for each turn. Probes and writes, such as the renewal of a lease, do not wait for a turn.
 
-use std::sync::{Arc, Weak};
-
 use axum::BoxError;
 use axum::body::{Body, BodyDataStream, Bytes, HttpBody};
 use axum::extract::{Extension, Request};
 use axum::http::StatusCode;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use chisme::{Member, Snapshot};
 use futures_util::stream::{self, Fuse};
 use futures_util::{FutureExt, StreamExt};
 
 use super::request::problem;
+use super::retained::Retained;
 use crate::listener::Client;
 use crate::panics::{self, Panicked};
 
@@ -25,19 +23,12 @@ const PROBES: [&str; 2] = ["/v1/health", "/ready"];
 /// A chunk of a response ends with the row or event that reaches this size in bytes.
 const CHUNK_BYTES: usize = 8 * 1024;
 
-/// The memory that a response body holds until it ends, besides its current chunk. It is an extension of the response.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Retained {
-    snapshot: Weak<Snapshot>,
-    snapshot_bytes: usize,
-    other_bytes: usize,
-}
-
 /// The rest of a response body.
 struct Chunks {
     body: Fuse<BodyDataStream>,
     client: Client,
-    retained: Retained,
+    /// None for a stream of events, which holds no snapshot.
+    retained: Option<Retained>,
 }
 
 /// The middleware.
@@ -68,33 +59,20 @@ fn send_in_turns(mut response: Response, client: Client) -> Response {
         client.set_memory(usize::try_from(length).unwrap_or(usize::MAX));
         return response;
     }
-    let retained: Retained = response.extensions_mut().remove().unwrap_or_default();
+    let retained = response.extensions_mut().remove();
     response.map(|body| {
         let chunks = Chunks { body: body.into_data_stream().fuse(), client, retained };
         Body::from_stream(stream::try_unfold(chunks, Chunks::next))
     })
 }
 
-impl Retained {
-    pub(super) fn new(snapshot: &Arc<Snapshot>, other_bytes: usize) -> Self {
-        let members = snapshot.members().len() + snapshot.departed().len();
-        let snapshot_bytes = members * size_of::<Member>();
-        Self { snapshot: Arc::downgrade(snapshot), snapshot_bytes, other_bytes }
-    }
-
-    /// Returns the size in bytes. Responses that share a snapshot share its size.
-    fn bytes(&self) -> usize {
-        self.other_bytes + self.snapshot_bytes / self.snapshot.strong_count().max(1)
-    }
-}
-
 impl Chunks {
     /// Returns the next chunk, and the rest. hyper calls this when the socket has taken the previous chunk.
     async fn next(self) -> Result<Option<(Bytes, Self)>, BoxError> {
         let client = self.client.clone();
-        client.set_memory(self.retained.bytes());
+        client.set_memory(self.retained_bytes());
         let Some((chunk, rest)) = client.drive(self.render()).await?? else { return Ok(None) };
-        client.set_memory(rest.retained.bytes() + chunk.len());
+        client.set_memory(rest.retained_bytes() + chunk.len());
         Ok(Some((chunk, rest)))
     }
 
@@ -107,7 +85,14 @@ impl Chunks {
             chunk.extend_from_slice(&part?);
         }
         chunk.shrink_to_fit();
+        if let Some(retained) = &mut self.retained {
+            retained.measure();
+        }
         Ok(Some((chunk.into(), self)))
+    }
+
+    fn retained_bytes(&self) -> usize {
+        self.retained.as_ref().map_or(0, Retained::bytes)
     }
 }
 
@@ -116,7 +101,7 @@ mod tests {
     use std::convert::Infallible;
     use std::io::{Read, Write};
     use std::net::{SocketAddr, TcpStream};
-    use std::sync::Barrier;
+    use std::sync::{Arc, Barrier};
 
     use axum::routing::{any, get};
     use axum::{Router, middleware};

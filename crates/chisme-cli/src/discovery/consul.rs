@@ -136,8 +136,9 @@ pub(super) async fn rows<R: Row>(
     let changed = discovery.changed(&query, |snapshot| index_of(&query.select(snapshot, name)));
     let (index, snapshot) = changed.await;
     let keys = keys(&query.select(&snapshot, name));
-    let rows = list(snapshot, keys, move |snapshot, key| {
-        Some(R::new(&key.instance(snapshot)?, &discovery.agent.cluster_name))
+    let cluster_name = discovery.agent.cluster_name.clone();
+    let rows = list(&discovery.agent.cluster, snapshot, keys, move |snapshot, key| {
+        Some(R::new(&key.instance(snapshot)?, &cluster_name))
     });
     with_index(index, rows)
 }

@@ -1,0 +1,108 @@
+//! Estimates the memory that a long response keeps alive while its client reads it.
+//!
+//! A list is made from one snapshot. That costs nothing while the snapshot is the current one. Afterwards, the responses that
+//! share it also share the cost of its member table, and of the records that have changed since.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use chisme::{Cluster, Member, Record, Snapshot};
+
+/// How often the estimate is renewed at most. It compares all members.
+const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// What a tag or a metadata entry takes besides its text, in bytes: two allocations, and a part of a tree node.
+const ENTRY_BYTES: usize = 160;
+
+/// The same for a service, which has a tree of its own.
+const SERVICE_BYTES: usize = 768;
+
+/// The memory of a response body, besides its current chunk. It is an extension of the response.
+#[derive(Clone)]
+pub(super) struct Retained {
+    cluster: Cluster,
+    snapshot: Weak<Snapshot>,
+    own_bytes: usize,
+    snapshot_bytes: usize,
+    measured: Instant,
+}
+
+impl Retained {
+    /// Returns the estimate for a body that holds the current snapshot of `cluster`, and `own_bytes`.
+    pub(super) fn new(cluster: &Cluster, snapshot: &Arc<Snapshot>, own_bytes: usize) -> Self {
+        Self {
+            cluster: cluster.clone(),
+            snapshot: Arc::downgrade(snapshot),
+            own_bytes,
+            snapshot_bytes: 0,
+            measured: Instant::now(),
+        }
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.own_bytes + self.snapshot_bytes / self.snapshot.strong_count().max(1)
+    }
+
+    /// Renews the estimate, if it is due.
+    pub(super) fn measure(&mut self) {
+        if self.measured.elapsed() < MEASURE_INTERVAL {
+            return;
+        }
+        self.measured = Instant::now();
+        if let Some(snapshot) = self.snapshot.upgrade() {
+            self.snapshot_bytes = outdated_bytes(&snapshot, &self.cluster.snapshot());
+        }
+    }
+}
+
+/// Returns the bytes that `old` holds, and `current` does not.
+fn outdated_bytes(old: &Arc<Snapshot>, current: &Arc<Snapshot>) -> usize {
+    if Arc::ptr_eq(old, current) {
+        return 0;
+    }
+    let mut bytes = size_of_val(old.members()) + size_of_val(old.departed());
+    for Member { name, record, .. } in old.members() {
+        let is_current = current.member(name).is_some_and(|now| Arc::ptr_eq(&now.record, record));
+        if !is_current {
+            // Other old snapshots may hold the same record.
+            bytes += record_bytes(record) / Arc::strong_count(record);
+        }
+    }
+    bytes
+}
+
+fn record_bytes(record: &Record) -> usize {
+    let mut bytes = map_bytes(&record.tags);
+    for service in record.services.values() {
+        bytes += SERVICE_BYTES + service.name.len() + service.version.len();
+        bytes += map_bytes(&service.metadata);
+    }
+    bytes
+}
+
+fn map_bytes(map: &BTreeMap<String, String>) -> usize {
+    map.iter().map(|(key, value)| ENTRY_BYTES + key.len() + value.len()).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn member(name: &str, tag_bytes: usize) -> Member {
+        let mut member = Member::started(name, 1);
+        let tags = BTreeMap::from([("tag".to_owned(), "x".repeat(tag_bytes))]);
+        member.record = Record::default().with_tags(tags).into();
+        member
+    }
+
+    #[test]
+    fn only_records_that_have_changed_count() {
+        let unchanged = member("a@h", 100_000);
+        let old = Arc::new(Snapshot::new(unchanged.clone(), [member("b@h", 10_000)]));
+        let current = Arc::new(Snapshot::new(unchanged, [member("b@h", 1)]));
+        assert_eq!(outdated_bytes(&current, &current), 0);
+        let bytes = outdated_bytes(&old, &current);
+        assert!((10_000..20_000).contains(&bytes), "{bytes}");
+    }
+}
