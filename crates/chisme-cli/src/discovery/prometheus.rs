@@ -40,7 +40,9 @@ pub(super) async fn targets_of_service(
 fn answer(discovery: &Discovery, name: Option<&str>) -> Response {
     let snapshot = discovery.agent.cluster.snapshot();
     let keys = keys(&entries(&snapshot, name));
-    list(&discovery.agent.cluster, snapshot, keys, |snapshot, key| TargetGroup::new(key.instance(snapshot)?))
+    list(&discovery.agent.cluster, snapshot, keys, |snapshot, key| {
+        TargetGroup::new(key.instance(snapshot)?)
+    })
 }
 
 impl TargetGroup {

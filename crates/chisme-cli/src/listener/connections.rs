@@ -1,6 +1,6 @@
 //! The open connections of a listener, and the rule that keeps them within their limits.
 //!
-//! A newcomer is not refused, because then whoever came first could lock all others out. Instead, the address that uses most
+//! A full listener does not refuse newcomers, because then whoever came first could lock all others out. Instead, the address that uses most
 //! of the exhausted resource loses its largest connection, and among equal ones the oldest.
 
 use std::cmp::Reverse;
@@ -37,6 +37,7 @@ pub(super) struct Connections {
 #[derive(Default)]
 struct Group {
     turn: Turn,
+    memory: usize,
     /// By their numbers, so the oldest is first.
     connections: BTreeMap<u64, Connection>,
 }
@@ -47,9 +48,19 @@ struct Connection {
     _evict: oneshot::Sender<()>,
 }
 
+/// What a listener has run out of.
+#[derive(Clone, Copy)]
+enum Resource {
+    Connections,
+    Memory,
+}
+
 impl Connections {
     pub(super) fn new(listener: &'static str, max_connections: usize) -> Self {
-        describe_counter!(EVICTED_METRIC, "Client connections that were closed to make room");
+        describe_counter!(
+            EVICTED_METRIC,
+            "Client connections that were closed or refused to make room"
+        );
         Self {
             by_source: BTreeMap::new(),
             max_connections,
@@ -69,9 +80,25 @@ impl Connections {
         let turn = group.turn.clone();
         self.count += 1;
         if self.count > self.max_connections {
-            self.evict(|_| 1);
+            self.evict(Resource::Connections);
         }
         (id, turn)
+    }
+
+    /// Returns how many new connections may be accepted at once. It is below the limit, so that they do not evict each other.
+    pub(super) fn max_burst(&self) -> usize {
+        self.max_connections * 4 / 5
+    }
+
+    /// Returns whether to refuse a source during an overload, because it has its share of connections. Counts the refusal.
+    pub(super) fn refuses(&self, source: Source) -> bool {
+        let Some(group) = self.by_source.get(&source) else { return false };
+        let share = self.max_burst() / self.by_source.len();
+        if group.connections.len() < share {
+            return false;
+        }
+        self.evicted.increment(1);
+        true
     }
 
     pub(super) fn set_memory(&mut self, id: Id, bytes: usize) {
@@ -80,9 +107,10 @@ impl Connections {
         // Otherwise a response above the limit could not be sent at all.
         let bytes = bytes.min(MAX_MEMORY_BYTES / 2);
         self.memory = self.memory - connection.memory + bytes;
+        group.memory = group.memory - connection.memory + bytes;
         connection.memory = bytes;
         while self.memory > MAX_MEMORY_BYTES {
-            self.evict(|connection| connection.memory);
+            self.evict(Resource::Memory);
         }
     }
 
@@ -92,26 +120,44 @@ impl Connections {
         let Some(connection) = group.connections.remove(&id.number) else { return };
         self.count -= 1;
         self.memory -= connection.memory;
+        group.memory -= connection.memory;
         if group.connections.is_empty() {
             self.by_source.remove(&id.source);
         }
     }
 
-    /// Closes one connection. `usage` returns how much of the exhausted resource a connection uses.
-    fn evict(&mut self, usage: fn(&Connection) -> usize) {
-        let mut candidates = Vec::new();
-        for (&source, group) in &self.by_source {
-            let total: usize = group.connections.values().map(usage).sum();
-            let connections = group.connections.iter();
-            let largest = connections.min_by_key(|(_, connection)| Reverse(usage(connection)));
-            let (&number, _) = largest.expect("empty groups are removed");
-            candidates.push((total, Id { source, number }));
-        }
-        let chosen = candidates.into_iter().max_by_key(|(total, id)| (*total, Reverse(id.number)));
-        let (_, id) = chosen.expect("a limit is exceeded, so there is a connection");
-        tracing::debug!(source = ?id.source, "a client connection was closed to make room");
+    /// Closes one connection of the source that uses most of `resource`.
+    fn evict(&mut self, resource: Resource) {
+        let heaviest = self.by_source.iter().max_by_key(|(_, group)| group.rank(resource));
+        let (&source, group) = heaviest.expect("a limit is exceeded, so there is a connection");
+        let number = match resource {
+            Resource::Connections => group.oldest(),
+            Resource::Memory => group.largest(),
+        };
+        tracing::debug!(?source, "a client connection was closed to make room");
         self.evicted.increment(1);
-        self.remove(id);
+        self.remove(Id { source, number });
+    }
+}
+
+impl Group {
+    /// Returns a key that is greatest for the group that loses a connection first.
+    fn rank(&self, resource: Resource) -> (usize, Reverse<u64>) {
+        let usage = match resource {
+            Resource::Connections => self.connections.len(),
+            Resource::Memory => self.memory,
+        };
+        (usage, Reverse(self.oldest()))
+    }
+
+    fn oldest(&self) -> u64 {
+        *self.connections.keys().next().expect("empty groups are removed")
+    }
+
+    fn largest(&self) -> u64 {
+        let connections = self.connections.iter();
+        let largest = connections.min_by_key(|(_, connection)| Reverse(connection.memory));
+        *largest.expect("empty groups are removed").0
     }
 }
 
@@ -150,6 +196,15 @@ mod tests {
         let mut connections = Connections::new("test", 3);
         let mut opened = [2, 3, 1, 9, 0].map(|host| open(&mut connections, host));
         assert_eq!(picture(&mut opened), "xxooo");
+    }
+
+    #[test]
+    fn overload_refuses_only_addresses_that_have_their_share() {
+        let mut connections = Connections::new("test", 10);
+        let _opened = [1, 2, 2, 2, 2, 2, 2].map(|host| open(&mut connections, host));
+        let refused =
+            [1, 2, 3].map(|host| connections.refuses(Source::Ip([10, 0, 0, host].into())));
+        assert_eq!(refused, [false, true, false]);
     }
 
     #[test]

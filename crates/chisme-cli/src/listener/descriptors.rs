@@ -2,7 +2,8 @@
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-/// The number of descriptors that an agent asks for. The connections of all listeners take up to two thirds of them.
+/// The number of descriptors that an agent asks for. The connections of all listeners take up to two thirds of them,
+/// and a burst of new ones another quarter for a moment.
 pub(crate) const WANTED: u64 = 4096;
 
 /// Raises the soft limit of the process towards [`WANTED`], as far as the hard limit allows. It is often only 1,024.

@@ -3,8 +3,9 @@
 //! | resource | rule | module |
 //! |---|---|---|
 //! | connections, and memory for responses | at the limit, the address that uses most loses a connection | `connections` |
+//! | the queue of new connections | if it is long, addresses that have their share are refused | this one |
 //! | processor time | expensive work runs on a worker thread, and addresses take turns | `worker` |
-//! | file descriptors | connections leave a third of them to the rest of the agent | `descriptors` |
+//! | file descriptors | connections leave some to the rest of the agent | `descriptors` |
 //!
 //! `--http` and `--dns` also have a thread each for their sockets ([`spawn_runtime`]). So their clients run no code on the
 //! thread of health checks and leases.
@@ -19,11 +20,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::serve::Listener;
+use futures_util::FutureExt;
 use parking_lot::Mutex;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
-use tokio::task::JoinSet;
+use tokio::task::{JoinSet, unconstrained};
 
 use self::connections::{Connections, Id};
 use self::worker::{Turn, Worker};
@@ -99,25 +101,50 @@ impl Clients {
         let mut tasks = JoinSet::new();
         tokio::pin!(stop);
         loop {
-            let (stream, addr) = tokio::select! {
+            let first = tokio::select! {
                 biased;
                 () = &mut stop => break,
                 Some(_) = tasks.join_next() => continue,
                 accepted = listener.accept() => accepted,
             };
-            let (client, evicted) = self.admit(addr.into());
-            let served = Box::pin(serve(stream, client));
-            tasks.spawn(async move {
-                tokio::select! {
-                    _ = panics::isolate_async(served) => {}
-                    _ = evicted => {}
-                }
-            });
-            // An evicted connection frees its descriptor before the next one is accepted.
+            for (stream, source) in self.burst(first, &mut listener) {
+                let (client, evicted) = self.admit(source);
+                let served = Box::pin(serve(stream, client));
+                tasks.spawn(async move {
+                    tokio::select! {
+                        biased;
+                        _ = evicted => {}
+                        _ = panics::isolate_async(served) => {}
+                    }
+                });
+            }
+            // Evicted connections free their descriptors before the next ones are accepted.
             tokio::task::yield_now().await;
         }
         // Connections that follow events do not end by themselves.
         _ = tokio::time::timeout(STOP_TIMEOUT, tasks.join_all()).await;
+    }
+
+    /// Accepts the connections that wait behind `first`, and returns those to serve.
+    ///
+    /// The kernel's queue knows no fairness. If it is longer than a burst, serving everybody would keep probes waiting for
+    /// over a second (8,000 clients that reconnect). So addresses that have their share already are refused, which is cheap.
+    fn burst<L>(&self, first: (L::Io, L::Addr), listener: &mut L) -> Vec<(L::Io, Source)>
+    where
+        L: Listener<Addr: Into<Source>>,
+    {
+        let max_burst = self.connections.lock().max_burst();
+        let mut burst = vec![(first.0, first.1.into())];
+        while burst.len() < max_burst {
+            // Without `unconstrained`, tokio would end the burst after 128 connections.
+            let Some((stream, addr)) = unconstrained(listener.accept()).now_or_never() else {
+                return burst;
+            };
+            burst.push((stream, addr.into()));
+        }
+        let connections = self.connections.lock();
+        burst.retain(|(_, source)| !connections.refuses(*source));
+        burst
     }
 
     /// Adds a connection. The receiver completes if the connection has to make room for others.
