@@ -46,6 +46,8 @@ fn long_password_gets_a_warning_wherever_it_is_read() {
     let home = TempDir::new().expect("a directory");
     at_home(home.path(), &["cookie"]).expect_success();
     let weak = home.path().join("weak");
+    let capitals = at_home(home.path(), &["check", "--sname", "n1", "--cookie", &"AB".repeat(32)]);
+    assert!(capitals.stderr.contains(WARNING), "{capitals}");
     write_private(&weak, "passwordpassword");
     let weak = weak.to_str().expect("text");
     let warning = format!("{weak}) {WARNING}");

@@ -182,7 +182,9 @@ fn keep_owner(old: &Path, new: &File) -> std::io::Result<()> {
 
 /// Returns a warning if `chisme cookie` could not have made the cookie.
 pub(crate) fn weakness(found: &Found) -> Option<String> {
-    if !found.cookie.is_weak() {
+    // `chisme cookie` writes lower case.
+    let has_capitals = found.cookie.expose_secret().iter().any(u8::is_ascii_uppercase);
+    if !found.cookie.is_weak() && !has_capitals {
         return None;
     }
     Some(format!(
