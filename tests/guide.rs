@@ -27,7 +27,7 @@ fn two_agents_on_one_host_connect() {
 
     expect_nodes(&terminals, "node2", &node1.name);
     expect_nodes(&terminals, "node1", &node2.name);
-    node1.expect_log(&["16", "chisme cookie"]);
+    node1.expect_log(&["was not made by `chisme cookie`"]);
     for agent in [&node1, &node2] {
         assert!(!agent.log().contains("malla_secret"), "the cookie is in the log");
     }
