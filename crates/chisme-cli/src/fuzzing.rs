@@ -78,8 +78,10 @@ impl Agent {
         };
         let (client, _evicted) = self.clients.admit(Source::Local);
         let (ours, theirs) = tokio::io::duplex(64 * 1024);
-        let served = self.runtime.spawn(serve_connection(theirs, client, router));
+        let served = self.runtime.spawn(serve_connection(theirs, client.clone(), router));
         let status = self.runtime.block_on(exchange(ours, bytes, limit));
+        // The handler has had its turn after this, so an input that panics does so on a slow machine, too.
+        _ = self.runtime.block_on(client.run(|| ()));
         served.abort();
         status
     }

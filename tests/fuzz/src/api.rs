@@ -9,6 +9,7 @@ use std::time::Duration;
 use arbitrary::{Result, Unstructured};
 use chisme_cli::fuzzing::{Agent, OPENAPI, Socket, paths};
 use serde_json::{Map, Value, json};
+use sha2::{Digest, Sha512};
 
 /// How long the fuzzer waits for a response. Some requests wait for the network.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(5);
@@ -19,11 +20,15 @@ const FORBIDDEN: [&[u8]; 2] = [b"check", b"\\u"];
 /// The target of all generated checks.
 const CHECK_TARGET: &str = "tcp://127.0.0.1:9";
 
-/// Numbers at which integer types and units of time overflow. Mutations of text rarely find them.
-const EDGES: [u64; 8] =
-    [0, 1, 1_000, 1_000_000_000, u16::MAX as u64, u32::MAX as u64, i64::MAX as u64, u64::MAX];
+/// Values for integer fields, at the edges of their types.
+const INTEGERS: [u64; 5] = [0, 1, u16::MAX as u64, u32::MAX as u64, u64::MAX];
 
-const UNITS: [&str; 7] = ["", "ns", "ms", "s", "m", "d", "y"];
+/// Numbers within text: a small one, one that carries into the next unit, and two that overflow. Mutations of text rarely find
+/// them. Each further entry makes a given combination rarer.
+const NUMBERS: [u64; 4] = [1, 1_000, u32::MAX as u64, u64::MAX];
+
+/// No unit, a fraction of a second, a second, and a multiple.
+const UNITS: [&str; 4] = ["", "ms", "s", "y"];
 
 /// Values that get past the parsers of names, addresses, states and switches.
 const WORDS: [&str; 7] = ["web", "n1@fuzz", "n2@fuzz", "127.0.0.1:9", "draining", "true", "a:b"];
@@ -79,7 +84,8 @@ impl Api {
             }
             return;
         }
-        let mut input = Unstructured::new(input);
+        let input = padded(input);
+        let mut input = Unstructured::new(&input);
         let Ok(operation) = input.choose(&self.operations) else { return };
         let Ok(request) = self.request(operation, &mut input) else { return };
         self.agent.request(Socket::Control, request.as_bytes(), RESPONSE_TIMEOUT);
@@ -130,7 +136,7 @@ impl Api {
         Ok(match kind.as_str() {
             Some("null") => Value::Null,
             Some("boolean") => json!(input.arbitrary::<bool>()?),
-            Some("integer") => json!(input.choose(&EDGES)?),
+            Some("integer") => json!(input.choose(&INTEGERS)?),
             Some("string") => json!(text(input)?),
             Some("array") => json!([self.value(&schema["items"], input)?]),
             Some("object") => self.object(schema, input)?,
@@ -156,6 +162,12 @@ impl Api {
     }
 }
 
+/// Appends bytes that depend on the whole input. Without them, the values that a short input does not reach would all be zero,
+/// and a mutation would change one value at most.
+fn padded(input: &[u8]) -> Vec<u8> {
+    [input, &Sha512::digest(input)].concat()
+}
+
 /// Returns a known word, numbers with units, or any text.
 fn text(input: &mut Unstructured<'_>) -> Result<String> {
     let terms = match input.int_in_range(0..=4)? {
@@ -165,8 +177,10 @@ fn text(input: &mut Unstructured<'_>) -> Result<String> {
     };
     let mut text = String::new();
     for _ in 0..terms {
-        text += &input.choose(&EDGES)?.to_string();
-        text += *input.choose(&UNITS)?;
+        // One byte chooses both, so that one mutation can change a whole term.
+        let term = input.choose_index(NUMBERS.len() * UNITS.len())?;
+        text += &NUMBERS[term % NUMBERS.len()].to_string();
+        text += UNITS[term / NUMBERS.len()];
     }
     Ok(text)
 }
