@@ -40,10 +40,11 @@ impl Target {
         assert_eq!(answer.status, 200, "{answer:?}");
     }
 
-    /// Makes lists of all services half a megabyte long, because each row repeats the tags.
+    /// Makes lists of all services larger than the kernel's send buffer. Each row repeats the tags, and JSON doubles a quote.
     fn publish_long_lists(&self) {
-        self.put("/v1/tags", &json!({ "a": "x".repeat(4000), "b": "x".repeat(4000) }));
-        for number in 0..64 {
+        let quotes = "\"".repeat(4000);
+        self.put("/v1/tags", &json!({ "a": quotes, "b": quotes, "c": quotes }));
+        for number in 0..200 {
             self.put(&format!("/v1/services/s{number}"), &json!({ "port": 80 }));
         }
     }
