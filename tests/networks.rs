@@ -331,9 +331,12 @@ fn firewall_that_refuses_for_a_moment_causes_no_down() {
     net.host(3).nft(
         "add table inet f; add chain inet f in { type filter hook input priority 0; }; \
          add set inet f ports { type inet_service; flags timeout; }; \
-         add element inet f ports { 4747 timeout 1500ms }; \
          add rule inet f in udp dport @ports reject with icmpx type port-unreachable",
     );
-    expect_no_down(&cluster);
-    assert!(cluster.agents().iter().any(|agent| agent.counter("pings_refused") > 0));
+    // A member may be pinged only every 2 s, so one refusal can pass unnoticed.
+    until("a ping was refused", || {
+        net.host(3).nft("add element inet f ports { 4747 timeout 1500ms }");
+        expect_no_down(&cluster);
+        cluster.agents().iter().any(|agent| agent.counter("pings_refused") > 0)
+    });
 }
