@@ -73,7 +73,7 @@ impl Store {
     }
 }
 
-/// Returns whether this node may do the job. `tests/singleton.rs` calls this function in simulated partitions.
+/// Returns whether this node may do the job. `tests/singleton_example.rs` calls this function in simulated partitions.
 pub(crate) fn may_lead(snapshot: &Snapshot, majority: bool) -> bool {
     let instances = snapshot.instances(JOB);
     majority && select::oldest(&instances).is_some_and(|oldest| oldest.member.is_local)

@@ -32,37 +32,14 @@
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
-mod builder;
-#[cfg(feature = "tower")]
-mod discover;
+mod cluster;
 mod driver;
-mod endpoint;
-mod events;
-mod handle;
-mod kernel;
-mod keys;
-mod lifeline;
-mod log;
-mod majority;
-mod messages;
-#[cfg(feature = "metrics")]
-mod metrics;
-mod os;
-mod owners;
-mod record;
-mod registration;
+mod net;
 pub mod seed;
-mod services;
-mod shutdown;
-mod silence;
-mod socket;
-mod sources;
-mod stream;
-mod stretch;
-mod thread;
+mod system;
+mod telemetry;
 mod view;
 
-pub use builder::{Builder, StartError};
 pub use chisme_proto as proto;
 pub use chisme_proto::{
     ClusterName, ContactReport, ContactResult, Cookie, CookieError, Counters, DEFAULT_PORT,
@@ -74,23 +51,26 @@ pub use chisme_proto::{
 #[cfg(feature = "serde")]
 pub use chisme_view::form;
 pub use chisme_view::{Health, Instance, Member, Snapshot, select};
+pub use cluster::builder::{Builder, StartError};
+pub use cluster::event_stream::{Event, Events};
+pub use cluster::handle::{
+    Cluster, ConnectError, ConnectReport, PingError, Status, Stopped, WaitError,
+};
+pub use cluster::keys::{KeyError, KeyUse};
+pub use cluster::messages::{Messages, PublishError};
+pub use cluster::quorum::Majority;
+pub use cluster::registration::Registration;
+pub use cluster::services::{ServiceChange, ServiceWatch, WaitForServicesError};
+pub use cluster::tags::ChangeError;
 #[cfg(feature = "tower")]
-pub use discover::Discovery;
-pub use events::{Event, Events};
-pub use handle::{Cluster, ConnectError, ConnectReport, PingError, Status, Stopped, WaitError};
-pub use keys::{KeyError, KeyUse};
-pub use majority::Majority;
-pub use messages::{Messages, PublishError};
+pub use cluster::tower_discover::Discovery;
 /// For the program `chisme`.
 #[doc(hidden)]
-pub use os::AddressWatch;
-pub use record::ChangeError;
-pub use registration::Registration;
-pub use services::{ServiceChange, ServiceWatch, WaitForServicesError};
-pub use shutdown::shutdown_signal;
+pub use net::address_watch::AddressWatch;
+pub use system::signals::shutdown_signal;
 /// For the program `chisme`.
 #[doc(hidden)]
-pub use thread::in_background;
+pub use system::thread::in_background;
 
 /// The examples of the guide are tested.
 #[cfg(doctest)]

@@ -5,8 +5,9 @@
 //!
 //! `requests` has what handles ask of it, and `publish` what it tells them.
 
-mod publish;
+mod publishing;
 mod requests;
+pub(crate) mod service_owners;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -22,18 +23,19 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tracing::Instrument;
 
-pub(crate) use self::publish::Publisher;
+pub(crate) use self::publishing::Publisher;
 pub(crate) use self::requests::Request;
-use crate::endpoint::Guess;
-use crate::lifeline::{FirstBytes, LifelineEvent, Lifelines};
-use crate::os::Alarm;
-use crate::owners::Owners;
+use crate::Event;
+use crate::driver::service_owners::Owners;
+use crate::net::address_watch::Alarm;
+use crate::net::icmp;
+use crate::net::interfaces::Guess;
+use crate::net::lifelines::{FirstBytes, LifelineEvent, Lifelines};
+use crate::net::udp::{self, Received, Sockets};
 use crate::seed::Seeds;
-use crate::silence::Silence;
-use crate::socket::{self, Received, Sockets};
-use crate::thread::in_background;
-use crate::view::Clock;
-use crate::{Event, kernel};
+use crate::seed::warnings::Silence;
+use crate::system::thread::in_background;
+use crate::view::clock::Clock;
 
 /// The maximum number of datagrams read before a due timer fires. No socket holds more by default on Linux.
 const MAX_DATAGRAMS: usize = 1_024;
@@ -117,7 +119,7 @@ pub(crate) struct State {
     stopped: Option<StopReason>,
     silence: Silence,
     #[cfg(feature = "metrics")]
-    metrics: crate::metrics::Metrics,
+    metrics: crate::telemetry::metrics::Metrics,
 }
 
 /// Why the task woke up.
@@ -146,7 +148,7 @@ impl Driver {
     }
 
     async fn run_to_end(&mut self) {
-        let mut buffer = vec![0; socket::LONGEST];
+        let mut buffer = vec![0; udp::LONGEST];
         self.drain_outputs();
         loop {
             let wake = self.wait().await;
@@ -271,7 +273,7 @@ impl Driver {
         if let Some((member, rtt)) = self.node.take_measured() {
             self.clock.rtts.set(member, rtt);
             #[cfg(feature = "metrics")]
-            crate::metrics::round_trip(rtt);
+            crate::telemetry::metrics::round_trip(rtt);
         }
         self.clock.set_heard(self.node.reach().last_heard);
         self.drain_outputs();
@@ -362,10 +364,10 @@ impl Driver {
         self.state.metrics.sent.count(&bytes);
         if let Some(question) = question
             && self.state.awaiting_refusal.len() < MAX_QUESTIONS
-            && let Ok(socket) = socket::ask(&bytes, self.sockets.source_for(to), to)
+            && let Ok(socket) = udp::ask(&bytes, self.sockets.source_for(to), to)
         {
             self.state.awaiting_refusal.spawn(async move {
-                socket::is_refused(&socket).await.then_some(Input::Refused(question))
+                udp::is_refused(&socket).await.then_some(Input::Refused(question))
             });
             return;
         }
@@ -379,9 +381,9 @@ impl Driver {
         if self.state.awaiting_reply.len() >= MAX_QUESTIONS {
             return;
         }
-        let Ok(socket) = socket::ask(bytes, self.sockets.source_for(to), to) else { return };
+        let Ok(socket) = udp::ask(bytes, self.sockets.source_for(to), to) else { return };
         self.state.awaiting_reply.spawn(async move {
-            let reply = socket::answer(socket).await?;
+            let reply = udp::answer(socket).await?;
             Some((to, reply))
         });
     }
@@ -395,7 +397,7 @@ impl Driver {
         }
         let from = self.sockets.source_for(member);
         self.state.kernel_questions.spawn(async move {
-            kernel::answers(from, member).await.then_some(Input::KernelAnswered(question))
+            icmp::answers(from, member).await.then_some(Input::KernelAnswered(question))
         });
     }
 
@@ -405,7 +407,7 @@ impl Driver {
             self.state.lookup_wanted = false;
             let seeds = Arc::clone(&self.seeds);
             let lookup = async move { seeds.resolve_all().await };
-            self.state.lookups.spawn(lookup.instrument(crate::log::lookup_span()));
+            self.state.lookups.spawn(lookup.instrument(crate::telemetry::log::lookup_span()));
         }
     }
 

@@ -11,8 +11,8 @@ use chisme_proto::{
 use tokio::sync::oneshot;
 
 use super::Driver;
-use crate::endpoint::{self, Guess};
-use crate::owners::GuardId;
+use crate::driver::service_owners::GuardId;
+use crate::net::interfaces::{self, Guess};
 use crate::seed::Seeds;
 use crate::{KeyUse, NodeName, Status};
 
@@ -106,9 +106,9 @@ impl Driver {
             }
             Request::Advertise(addrs) => {
                 let bound = self.sockets.local_addrs();
-                let (endpoints, is_guess) = endpoint::advertised(&bound, &addrs);
+                let (endpoints, is_guess) = interfaces::advertised(&bound, &addrs);
                 self.guess = is_guess.then(|| Guess::new(bound, endpoints));
-                Command::SetAddresses { endpoints, all: endpoint::addresses() }
+                Command::SetAddresses { endpoints, all: interfaces::addresses() }
             }
             Request::Block(addrs) => {
                 self.state.blocked = addrs.into_iter().take(MAX_BLOCKED).collect();

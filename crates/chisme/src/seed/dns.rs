@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use hickory_resolver::proto::rr::{RData, RecordType};
 
-use super::hosts::System;
 use super::name_servers::more_serious;
 use super::resolver::{LOOKUP_LIMIT, Target};
+use super::system_files::System;
 use super::{ResolverSettings, SeedError};
 
 /// How long the look-up of one address family may continue after the other has returned addresses.

@@ -5,26 +5,27 @@
 
 #[cfg(feature = "dns")]
 mod dns;
-mod grammar;
-#[cfg(feature = "dns")]
-mod hosts;
+#[cfg(not(feature = "dns"))]
+mod getaddrinfo;
 #[cfg(feature = "dns")]
 mod name_servers;
 mod resolver;
-mod source;
-#[cfg(not(feature = "dns"))]
-mod system;
+mod sources;
+mod syntax;
+#[cfg(feature = "dns")]
+mod system_files;
+pub(crate) mod warnings;
 
 use std::net::SocketAddr;
 
 pub use chisme_proto::Contact;
-pub use grammar::{ParseSeedError, Seed};
 pub use resolver::{Resolver, ResolverSettings};
-pub(crate) use source::SeedAddresses;
-pub use source::{
+pub(crate) use sources::SeedAddresses;
+pub use sources::{
     ChannelSeeds, DnsSeeds, FileSeeds, SeedFuture, SeedOutcome, SeedSource, SeedStatus, Seeds,
     StaticSeeds,
 };
+pub use syntax::{ParseSeedError, Seed};
 
 /// Why a look-up returned no contacts. The contacts of earlier look-ups stay in use.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -11,9 +11,9 @@ use tokio::time::Instant;
 
 #[cfg(feature = "dns")]
 use super::dns::Lookup;
-use super::grammar::SeedKind;
 #[cfg(not(feature = "dns"))]
-use super::system::Lookup;
+use super::getaddrinfo::Lookup;
+use super::syntax::SeedKind;
 use super::{Seed, SeedError};
 
 /// The maximum duration of one look-up, including all its queries.

@@ -4,8 +4,8 @@ mod addresses;
 mod crashes;
 mod events;
 mod lifecycle;
-mod majority;
 mod messages;
+mod quorum;
 mod services;
 
 use std::net::SocketAddr;

@@ -6,9 +6,9 @@ use chisme_proto::{RecordEdit, ServiceStatus};
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::oneshot;
 
+use crate::cluster::handle::Channels;
 use crate::driver::Request;
-use crate::handle::Channels;
-use crate::owners::GuardId;
+use crate::driver::service_owners::GuardId;
 use crate::{ChangeError, Stopped};
 
 /// A service that this node offers. Dropping it deregisters the service. The drop has no effect if

@@ -11,12 +11,12 @@ use chisme_proto::{
 };
 use tokio::sync::{Semaphore, broadcast, mpsc, oneshot, watch};
 
-use crate::builder::dns_sources;
+use crate::cluster::builder::dns_sources;
+use crate::cluster::event_stream::Versioned;
+use crate::cluster::messages::Subscriptions;
 use crate::driver::Request;
-use crate::events::Versioned;
-use crate::messages::Subscriptions;
 use crate::seed::{ParseSeedError, Resolver, Seed, SeedError, SeedStatus, Seeds};
-use crate::view::{Clock, Published};
+use crate::view::clock::{Clock, Published};
 use crate::{Builder, Events, Health, KeyUse, Member, MemberState, Snapshot};
 
 /// The maximum duration of [`Cluster::leave`]: the limit of the protocol and a margin.

@@ -7,7 +7,7 @@ use chisme_proto::{Record, RecordEdit, RecordError, Service, ServiceStatus};
 use tokio::sync::oneshot;
 
 use crate::driver::Request;
-use crate::owners::GuardId;
+use crate::driver::service_owners::GuardId;
 use crate::{Cluster, Registration, Stopped};
 
 /// Why a change of tags or services failed. Nothing has changed then.

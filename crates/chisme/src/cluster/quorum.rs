@@ -4,7 +4,7 @@ use chisme_proto::Answering;
 use tokio::sync::watch;
 
 use crate::driver::Request;
-use crate::view::Clock;
+use crate::view::clock::Clock;
 use crate::{Cluster, Stopped};
 
 /// Whether a majority of the nodes answers this one: see [`Cluster::majority_of`].

@@ -6,7 +6,7 @@ use std::path::Path;
 use chisme_proto::Endpoints;
 use if_addrs::{IfAddr, Interface};
 
-use crate::os::AddressWatch;
+use crate::net::address_watch::AddressWatch;
 
 /// Guessed endpoints. They change when the host joins another network, or gets another address there.
 #[derive(Debug)]

@@ -10,7 +10,7 @@ use chisme_proto::KERNEL_PORT;
 use quinn_udp::UdpSocketState;
 use tokio::net::UdpSocket;
 
-use crate::socket::is_refused;
+use crate::net::udp::is_refused;
 
 /// Returns whether the host of a member answers within a second.
 pub(crate) async fn answers(from: IpAddr, member: SocketAddr) -> bool {

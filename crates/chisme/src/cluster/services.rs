@@ -9,8 +9,8 @@ use futures_core::Stream;
 use rand::seq::SliceRandom;
 use tokio::sync::watch;
 
-use crate::stream::Polled;
-use crate::view::Published;
+use crate::cluster::stream_adapter::Polled;
+use crate::view::clock::Published;
 use crate::{Cluster, Instance, Snapshot, Stopped};
 
 /// Why [`wait_for_services`](Cluster::wait_for_services) failed.

@@ -6,10 +6,11 @@ use chisme_proto::{Cookie, Encryption, KeyChange, KeyId, KeyRing, MemberKeys, No
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
-use crate::builder::key_ring;
+use crate::cluster::builder::key_ring;
+use crate::cluster::key_derivation;
 use crate::driver::Request;
-use crate::thread::in_background;
-use crate::{Cluster, Stopped, stretch};
+use crate::system::thread::in_background;
+use crate::{Cluster, Stopped};
 
 /// How long a change waits for the end of another one, and how often it looks.
 const LONGEST_WAIT: Duration = Duration::from_secs(15);
@@ -94,7 +95,7 @@ impl Cluster {
     /// # Errors
     /// [`KeyError`] if the key was revoked.
     pub async fn add_key(&self, cookie: Cookie) -> Result<(KeyId, Vec<MemberKeys>), KeyError> {
-        let stretched = in_background(move || stretch::stretch(&cookie)).await;
+        let stretched = in_background(move || key_derivation::stretch(&cookie)).await;
         let id = KeyRing::new(&stretched, &self.fixed().cluster).id();
         let members = self.change_keys(KeyChange::Accept(stretched)).await?;
         self.expect_accepted(id).await.map_err(|error| match error {

@@ -8,9 +8,9 @@ use tokio::sync::{broadcast, watch};
 
 use super::Driver;
 use crate::Event;
-use crate::events::Versioned;
-use crate::messages::Deliverer;
-use crate::view::Published;
+use crate::cluster::event_stream::Versioned;
+use crate::cluster::messages::Deliverer;
+use crate::view::clock::Published;
 
 /// The channels from the task to its handles.
 #[derive(Debug)]
@@ -49,9 +49,9 @@ impl Driver {
         }
         for event in events {
             if let Some(event) = self.clock.event(event) {
-                crate::log::event(&event);
+                crate::telemetry::log::event(&event);
                 #[cfg(feature = "metrics")]
-                crate::metrics::event(&event);
+                crate::telemetry::metrics::event(&event);
                 self.publish_event(event);
             }
         }
@@ -82,7 +82,7 @@ impl Driver {
         let health = crate::Health::new(&snapshot, self.node.reach(), self.clock.now());
         let seeds = self.seeds.status().iter().map(|seed| seed.contacts.len()).sum();
         let counters = &self.node.status().counters;
-        crate::metrics::report(&self.state.metrics, &snapshot, health, counters, seeds);
+        crate::telemetry::metrics::report(&self.state.metrics, &snapshot, health, counters, seeds);
     }
 }
 

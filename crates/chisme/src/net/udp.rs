@@ -11,7 +11,7 @@ use tokio::io::Interest;
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
 use tokio::time::timeout;
 
-use crate::sources::Sources;
+use crate::net::reply_source::Sources;
 
 /// The socket buffers hold a burst of datagrams until the task runs. The kernel may grant less.
 ///

@@ -9,8 +9,8 @@ use chisme_proto::{NodeName, Record, Refusal, Rejection, StopReason};
 use futures_core::Stream;
 use tokio::sync::{broadcast, watch};
 
-use crate::stream::Polled;
-use crate::view::Published;
+use crate::cluster::stream_adapter::Polled;
+use crate::view::clock::Published;
 use crate::{Member, Snapshot};
 
 /// The maximum number of events that wait for the slowest reader. A reader that exceeds it gets

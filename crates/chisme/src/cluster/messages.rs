@@ -11,8 +11,8 @@ use futures_core::Stream;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, timeout_at};
 
+use crate::cluster::stream_adapter::Polled;
 use crate::driver::Request;
-use crate::stream::Polled;
 use crate::{Cluster, Stopped};
 
 /// The maximum number of messages that wait for a reader. After that, it gets one `Missed` for each sender.

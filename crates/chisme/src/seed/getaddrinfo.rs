@@ -4,7 +4,7 @@ use std::net::{IpAddr, ToSocketAddrs};
 
 use super::resolver::Target;
 use super::{ResolverSettings, SeedError};
-use crate::thread::in_background;
+use crate::system::thread::in_background;
 
 #[derive(Debug)]
 pub(super) struct Lookup;

@@ -13,17 +13,20 @@ use chisme_proto::{
 use tokio::sync::{Semaphore, broadcast, mpsc, oneshot, watch};
 use tracing::Instrument;
 
+use crate::cluster::event_stream::EVENT_CAPACITY;
+use crate::cluster::handle::Cluster;
+use crate::cluster::key_derivation;
+use crate::cluster::messages::{Deliverer, MAX_UNDER_WAY, Subscriptions};
 use crate::driver::{Driver, Ended, Publisher, SaveCookie, State};
-use crate::endpoint::Guess;
-use crate::events::EVENT_CAPACITY;
-use crate::handle::Cluster;
-use crate::lifeline::Lifelines;
-use crate::messages::{Deliverer, MAX_UNDER_WAY, Subscriptions};
-use crate::os::Alarm;
+use crate::net::address_watch::Alarm;
+use crate::net::interfaces;
+use crate::net::interfaces::Guess;
+use crate::net::lifelines::Lifelines;
+use crate::net::udp::Sockets;
+use crate::seed;
 use crate::seed::{Resolver, ResolverSettings, Seed, SeedSource, Seeds};
-use crate::socket::Sockets;
-use crate::view::{Clock, Published};
-use crate::{endpoint, seed, stretch, thread};
+use crate::system::thread;
+use crate::view::clock::{Clock, Published};
 
 /// The maximum number of requests that wait for the driver.
 const REQUEST_CAPACITY: usize = 64;
@@ -350,7 +353,7 @@ impl Builder {
         };
         // The caller may have dropped its future.
         _ = tell.send(Ok(handle));
-        let span = crate::log::span(driver.node.name());
+        let span = crate::telemetry::log::span(driver.node.name());
         Some(driver.run().instrument(span).await)
     }
 
@@ -366,7 +369,7 @@ impl Builder {
         let sockets = bind(&self.bind)?;
 
         let bound = sockets.local_addrs();
-        let (endpoints, guessed) = endpoint::advertised(&bound, &self.advertise);
+        let (endpoints, guessed) = interfaces::advertised(&bound, &self.advertise);
         let is_reachable = endpoints.iter().any(|addr| is_allowed(addr.ip(), &self.allowed));
         if !guessed && !is_reachable {
             tracing::warn!(
@@ -374,7 +377,7 @@ impl Builder {
             );
         }
         config.endpoint_is_guess = guessed;
-        config.addresses = endpoint::addresses();
+        config.addresses = interfaces::addresses();
         let key = config.keys.id();
         let identity = Identity { name: name.clone(), session, endpoints };
         let clock = Clock::start();
@@ -393,7 +396,7 @@ impl Builder {
         let messages = Deliverer(Arc::clone(&subscriptions));
         let publisher = Publisher { snapshots, contacts, events, messages, stopped };
         let handle = Cluster::new(
-            crate::handle::Channels {
+            crate::cluster::handle::Channels {
                 requests: request_sender,
                 snapshots: snapshot_receiver,
                 contacts: contacts_receiver,
@@ -403,7 +406,7 @@ impl Builder {
                 publishing: Semaphore::new(MAX_UNDER_WAY),
                 stopped: stopped_receiver,
             },
-            crate::handle::FixedSettings {
+            crate::cluster::handle::FixedSettings {
                 name,
                 cluster,
                 bound,
@@ -452,9 +455,9 @@ pub(crate) fn dns_sources(
 
 /// Derives the keys. That takes about 25 ms for each cookie.
 pub(crate) fn key_ring(cookie: &Cookie, accepted: &[Cookie], cluster: &ClusterName) -> KeyRing {
-    let mut ring = KeyRing::new(&stretch::stretch(cookie), cluster);
+    let mut ring = KeyRing::new(&key_derivation::stretch(cookie), cluster);
     for cookie in accepted {
-        ring = ring.accepting(&stretch::stretch(cookie));
+        ring = ring.accepting(&key_derivation::stretch(cookie));
     }
     ring
 }

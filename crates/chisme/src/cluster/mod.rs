@@ -1,0 +1,15 @@
+//! The API for services: the builder, the handle, and one file for each group of its methods.
+
+pub(crate) mod builder;
+pub(crate) mod event_stream;
+pub(crate) mod handle;
+mod key_derivation;
+pub(crate) mod keys;
+pub(crate) mod messages;
+pub(crate) mod quorum;
+pub(crate) mod registration;
+pub(crate) mod services;
+mod stream_adapter;
+pub(crate) mod tags;
+#[cfg(feature = "tower")]
+pub(crate) mod tower_discover;

@@ -1,0 +1,4 @@
+//! What the node needs from the operating system apart from the network.
+
+pub(crate) mod signals;
+pub(crate) mod thread;

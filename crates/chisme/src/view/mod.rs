@@ -1,0 +1,3 @@
+//! What the node knows, in the form in which the driver publishes it and handles read it.
+
+pub(crate) mod clock;
