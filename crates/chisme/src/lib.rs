@@ -32,13 +32,26 @@
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
-mod cluster;
+// The modules, from the bottom up. Each imports only lower layers (`tests/architecture`).
+
+// Layer 1: the operating system.
+mod system; // threads, timer, signals
+
+// Layer 2: the network.
+mod net; // UDP, TCP, ICMP, interfaces
+pub mod seed; // first contacts, from DNS and other sources
+
+// Layer 3: what the driver publishes and handles read.
+mod view; // snapshots, events, status, message queues
+
+// Layer 4: reports for operators.
+mod telemetry; // logs, metrics
+
+// Layer 5: the task that runs the state machine of `chisme-proto`.
 mod driver;
-mod net;
-pub mod seed;
-mod system;
-mod telemetry;
-mod view;
+
+// Layer 6: the API for services.
+mod cluster; // the builder and the handle
 
 pub use chisme_proto as proto;
 pub use chisme_proto::{
@@ -52,16 +65,14 @@ pub use chisme_proto::{
 pub use chisme_view::form;
 pub use chisme_view::{Health, Instance, Member, Snapshot, select};
 pub use cluster::builder::{Builder, StartError};
-pub use cluster::event_stream::{Event, Events};
-pub use cluster::handle::{
-    Cluster, ConnectError, ConnectReport, PingError, Status, Stopped, WaitError,
-};
-pub use cluster::keys::{KeyError, KeyUse};
+pub use cluster::event_stream::Events;
+pub use cluster::handle::{Cluster, ConnectError, ConnectReport, PingError, Stopped, WaitError};
+pub use cluster::keys::KeyError;
 pub use cluster::messages::{Messages, PublishError};
 pub use cluster::quorum::Majority;
+pub use cluster::record::ChangeError;
 pub use cluster::registration::Registration;
 pub use cluster::services::{ServiceChange, ServiceWatch, WaitForServicesError};
-pub use cluster::tags::ChangeError;
 #[cfg(feature = "tower")]
 pub use cluster::tower_discover::Discovery;
 /// For the program `chisme`.
@@ -71,6 +82,8 @@ pub use system::signals::shutdown_signal;
 /// For the program `chisme`.
 #[doc(hidden)]
 pub use system::thread::in_background;
+pub use view::event::Event;
+pub use view::status::{KeyUse, Status};
 
 /// The examples of the guide are tested.
 #[cfg(doctest)]

@@ -1,32 +1,32 @@
 //! The settings of a node. [`Builder::start`] checks all of them.
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use chisme_proto::{
     Answering, ClusterName, Command, Config, ConfigError, Cookie, DEFAULT_PORT, Detector,
-    Encryption, Identity, Input, IpNet, KERNEL_PORT, KeyRing, NameError, Node, NodeName, PORT_SPAN,
-    Record, SeedCadence, Service, Session, Sibling, VersionRange, is_allowed,
+    Encryption, Identity, Input, IpNet, KERNEL_PORT, NameError, Node, NodeName, PORT_SPAN, Record,
+    SeedCadence, Service, Session, Sibling, VersionRange, is_allowed,
 };
 use tokio::sync::{Semaphore, broadcast, mpsc, oneshot, watch};
 use tracing::Instrument;
 
-use crate::cluster::event_stream::EVENT_CAPACITY;
-use crate::cluster::handle::Cluster;
-use crate::cluster::key_derivation;
-use crate::cluster::messages::{Deliverer, MAX_UNDER_WAY, Subscriptions};
+use super::handle::{Channels, Cluster, FixedSettings};
+use super::key_derivation::key_ring;
+use super::messages::MAX_UNDER_WAY;
 use crate::driver::{Driver, Ended, Publisher, SaveCookie, State};
-use crate::net::address_watch::Alarm;
-use crate::net::interfaces;
-use crate::net::interfaces::Guess;
+use crate::net::interfaces::{self, Guess};
 use crate::net::lifelines::Lifelines;
 use crate::net::udp::Sockets;
-use crate::seed;
-use crate::seed::{Resolver, ResolverSettings, Seed, SeedSource, Seeds};
+use crate::seed::{self, Resolver, ResolverSettings, Seed, SeedSource, Seeds, dns_sources};
+use crate::system::alarm::Alarm;
 use crate::system::thread;
-use crate::view::clock::{Clock, Published};
+use crate::view::clock::Clock;
+use crate::view::event::EVENT_CAPACITY;
+use crate::view::snapshot::Published;
+use crate::view::subscriptions::{Deliverer, Subscriptions};
 
 /// The maximum number of requests that wait for the driver.
 const REQUEST_CAPACITY: usize = 64;
@@ -101,8 +101,15 @@ pub struct Builder {
     save_cookie: Option<SaveCookie>,
 }
 
+impl Cluster {
+    /// Returns a builder for a node called `name`, which must have the form `name@host`.
+    pub fn builder(name: &str) -> Builder {
+        Builder::new(name)
+    }
+}
+
 impl Builder {
-    pub(crate) fn new(name: &str) -> Self {
+    fn new(name: &str) -> Self {
         Self {
             name: name.to_owned(),
             cluster: None,
@@ -396,7 +403,7 @@ impl Builder {
         let messages = Deliverer(Arc::clone(&subscriptions));
         let publisher = Publisher { snapshots, contacts, events, messages, stopped };
         let handle = Cluster::new(
-            crate::cluster::handle::Channels {
+            Channels {
                 requests: request_sender,
                 snapshots: snapshot_receiver,
                 contacts: contacts_receiver,
@@ -406,13 +413,7 @@ impl Builder {
                 publishing: Semaphore::new(MAX_UNDER_WAY),
                 stopped: stopped_receiver,
             },
-            crate::cluster::handle::FixedSettings {
-                name,
-                cluster,
-                bound,
-                resolver,
-                allowed: self.allowed.clone(),
-            },
+            FixedSettings { name, cluster, bound, resolver, allowed: self.allowed.clone() },
         );
         let siblings = self.siblings;
         let guess = guessed.then(|| Guess::new(sockets.local_addrs(), endpoints));
@@ -440,28 +441,6 @@ impl Builder {
     }
 }
 
-/// Parses the seeds and returns a source for each.
-pub(crate) fn dns_sources(
-    seeds: &[String],
-    resolver: &Resolver,
-) -> Result<Vec<Box<dyn SeedSource>>, seed::ParseSeedError> {
-    let mut sources: Vec<Box<dyn SeedSource>> = Vec::new();
-    for text in seeds {
-        let seed: Seed = text.parse()?;
-        sources.push(Box::new(seed::DnsSeeds::new(seed, resolver.clone())));
-    }
-    Ok(sources)
-}
-
-/// Derives the keys. That takes about 25 ms for each cookie.
-pub(crate) fn key_ring(cookie: &Cookie, accepted: &[Cookie], cluster: &ClusterName) -> KeyRing {
-    let mut ring = KeyRing::new(&key_derivation::stretch(cookie), cluster);
-    for cookie in accepted {
-        ring = ring.accepting(&key_derivation::stretch(cookie));
-    }
-    ring
-}
-
 /// Checks the addresses that the user wants.
 fn check_bind(asked: &[SocketAddr]) -> Result<(), StartError> {
     for family in [SocketAddr::is_ipv4, SocketAddr::is_ipv6] {
@@ -484,21 +463,8 @@ fn bind(asked: &[SocketAddr]) -> Result<Sockets, StartError> {
         return Sockets::bind(asked).map_err(|(addr, error)| StartError::Bind { addr, error });
     }
     let last = DEFAULT_PORT + PORT_SPAN - 1;
-    let mut refused = io::Error::from(io::ErrorKind::AddrInUse);
-    for port in DEFAULT_PORT..=last {
-        for any in [IpAddr::V6(Ipv6Addr::UNSPECIFIED), IpAddr::V4(Ipv4Addr::UNSPECIFIED)] {
-            match Sockets::bind(&[SocketAddr::new(any, port)]) {
-                Ok(sockets) => return Ok(sockets),
-                Err((_, error)) if error.kind() == io::ErrorKind::AddrInUse => {
-                    refused = error;
-                    break;
-                }
-                // This host has no IPv6: try IPv4 alone.
-                Err((_, error)) => refused = error,
-            }
-        }
-    }
-    Err(StartError::NoFreePort { last, error: refused })
+    Sockets::bind_first_free(DEFAULT_PORT..=last)
+        .map_err(|error| StartError::NoFreePort { last, error })
 }
 
 fn new_session() -> Result<Session, StartError> {

@@ -6,18 +6,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chisme_proto::{
-    Answering, ClusterName, ContactReport, ContactResult, Instant, IpNet, NameError, NodeName,
-    NodeStatus, Reach, StopReason,
+    Answering, ClusterName, ContactReport, ContactResult, Instant, IpNet, MemberState, NameError,
+    NodeName, Reach, StopReason,
 };
+use chisme_view::{Health, Member, Snapshot};
 use tokio::sync::{Semaphore, broadcast, mpsc, oneshot, watch};
 
-use crate::cluster::builder::dns_sources;
-use crate::cluster::event_stream::Versioned;
-use crate::cluster::messages::Subscriptions;
 use crate::driver::Request;
-use crate::seed::{ParseSeedError, Resolver, Seed, SeedError, SeedStatus, Seeds};
-use crate::view::clock::{Clock, Published};
-use crate::{Builder, Events, Health, KeyUse, Member, MemberState, Snapshot};
+use crate::seed::{ParseSeedError, Resolver, Seed, SeedError, Seeds, dns_sources};
+use crate::view::clock::Clock;
+use crate::view::event::Versioned;
+use crate::view::snapshot::Published;
+use crate::view::status::Status;
+use crate::view::subscriptions::Subscriptions;
 
 /// The maximum duration of [`Cluster::leave`]: the limit of the protocol and a margin.
 const LEAVE_LIMIT: Duration = Duration::from_secs(2);
@@ -147,33 +148,7 @@ pub enum WaitError {
     Stopped(#[from] Stopped),
 }
 
-/// The status of a node: counters, sizes and the last result of each seed source.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct Status {
-    /// The status of the state machine.
-    pub node: NodeStatus,
-    /// One entry per seed source.
-    pub seeds: Vec<SeedStatus>,
-    /// The number of seed addresses that belong to other nodes, if this node has no members and no
-    /// seed answers. Otherwise 0.
-    pub unanswered: usize,
-    /// The keys that open datagrams, the one that seals first.
-    pub keys: Vec<KeyUse>,
-    /// The number of datagrams that the kernel did not accept.
-    pub not_sent: u64,
-    /// The number of socket errors while reading. After each, the node pauses reading for 10 ms.
-    pub not_received: u64,
-    /// The number of datagrams dropped because of [`Cluster::block`].
-    pub blocked: u64,
-}
-
 impl Cluster {
-    /// Returns a builder for a node called `name`, which must have the form `name@host`.
-    pub fn builder(name: &str) -> Builder {
-        Builder::new(name)
-    }
-
     pub(crate) fn new(channels: Channels, fixed: FixedSettings) -> Self {
         Self { channels: Arc::new(channels), fixed: Arc::new(fixed) }
     }
@@ -234,12 +209,6 @@ impl Cluster {
         let published = self.channels.snapshots.borrow().clone();
         let reach = Reach { last_heard: self.channels.clock.last_heard(), ..published.reach };
         Health::new(&published.snapshot, reach, self.channels.clock.now())
-    }
-
-    /// Returns a stream that starts with an [`Event::Snapshot`](crate::Event::Snapshot) and
-    /// continues with all later changes.
-    pub fn events(&self) -> Events {
-        Events::new(self.channels.events.resubscribe(), self.channels.snapshots.clone())
     }
 
     /// Dials all addresses of `seed` and waits for the answers. [`Seed`] lists the formats.

@@ -1,16 +1,25 @@
-//! Stretches each cookie only once per process, because it takes tens of milliseconds.
+//! Derives keys from cookies. Stretching takes tens of milliseconds, so a process stretches each cookie only once.
 
 use std::sync::{Mutex, PoisonError};
 
-use chisme_proto::{Cookie, StretchedCookie};
+use chisme_proto::{ClusterName, Cookie, KeyRing, StretchedCookie};
 
 /// The maximum number of cached cookies. A process rarely has more than one.
 const MAX_REMEMBERED: usize = 8;
 
 static REMEMBERED: Mutex<Vec<(Cookie, StretchedCookie)>> = Mutex::new(Vec::new());
 
+/// Derives the keys. That takes about 25 ms for each cookie.
+pub(super) fn key_ring(cookie: &Cookie, accepted: &[Cookie], cluster: &ClusterName) -> KeyRing {
+    let mut ring = KeyRing::new(&stretch(cookie), cluster);
+    for cookie in accepted {
+        ring = ring.accepting(&stretch(cookie));
+    }
+    ring
+}
+
 /// Returns the stretched form of `cookie`. Blocks for about 30 ms the first time.
-pub(crate) fn stretch(cookie: &Cookie) -> StretchedCookie {
+pub(super) fn stretch(cookie: &Cookie) -> StretchedCookie {
     // Keep the lock while stretching, so that two nodes that start at the same time do the work
     // only once.
     let mut remembered = REMEMBERED.lock().unwrap_or_else(PoisonError::into_inner);

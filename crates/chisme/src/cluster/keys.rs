@@ -1,16 +1,15 @@
 //! The keys of the cluster, and how to change them.
 
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use chisme_proto::{Cookie, Encryption, KeyChange, KeyId, KeyRing, MemberKeys, NodeName};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
-use crate::cluster::builder::key_ring;
-use crate::cluster::key_derivation;
+use super::handle::{Cluster, Stopped};
+use super::key_derivation::{key_ring, stretch};
 use crate::driver::Request;
 use crate::system::thread::in_background;
-use crate::{Cluster, Stopped};
 
 /// How long a change waits for the end of another one, and how often it looks.
 const LONGEST_WAIT: Duration = Duration::from_secs(15);
@@ -42,20 +41,6 @@ pub enum KeyError {
     /// The node has stopped.
     #[error(transparent)]
     Stopped(#[from] Stopped),
-}
-
-/// A key that opens datagrams. It is derived from a cookie and the name of the cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct KeyUse {
-    /// Its id.
-    pub id: KeyId,
-    /// Whether this node seals with it.
-    pub seals: bool,
-    /// Whether this node also encrypts the datagrams that it seals with it.
-    pub encrypts: bool,
-    /// When it last opened a datagram.
-    pub last_used: Option<SystemTime>,
 }
 
 /// Access to the cookie and the keys that are derived from it.
@@ -95,7 +80,7 @@ impl Cluster {
     /// # Errors
     /// [`KeyError`] if the key was revoked.
     pub async fn add_key(&self, cookie: Cookie) -> Result<(KeyId, Vec<MemberKeys>), KeyError> {
-        let stretched = in_background(move || key_derivation::stretch(&cookie)).await;
+        let stretched = in_background(move || stretch(&cookie)).await;
         let id = KeyRing::new(&stretched, &self.fixed().cluster).id();
         let members = self.change_keys(KeyChange::Accept(stretched)).await?;
         self.expect_accepted(id).await.map_err(|error| match error {

@@ -7,9 +7,10 @@ mod key_derivation;
 pub(crate) mod keys;
 pub(crate) mod messages;
 pub(crate) mod quorum;
+pub(crate) mod record;
 pub(crate) mod registration;
 pub(crate) mod services;
 mod stream_adapter;
-pub(crate) mod tags;
+mod tags;
 #[cfg(feature = "tower")]
 pub(crate) mod tower_discover;

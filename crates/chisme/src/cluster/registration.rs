@@ -1,21 +1,73 @@
-//! The guard of a registered service: dropping it deregisters the service.
+//! Registers the services of this node. Dropping a [`Registration`] deregisters its service.
 
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
 
-use chisme_proto::{RecordEdit, ServiceStatus};
+use chisme_proto::{RecordEdit, Service, ServiceStatus};
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::oneshot;
 
-use crate::cluster::handle::Channels;
+use super::handle::{Channels, Cluster, Stopped};
+use super::record::ChangeError;
 use crate::driver::Request;
 use crate::driver::service_owners::GuardId;
-use crate::{ChangeError, Stopped};
+
+/// The services of this node.
+impl Cluster {
+    /// Registers a service until the returned guard is dropped.
+    ///
+    /// ```no_run
+    /// # async fn run(cluster: chisme::Cluster) -> Result<(), chisme::ChangeError> {
+    /// use chisme::{Service, ServiceStatus};
+    ///
+    /// let billing = Service::new("billing", 8080).version("2.3").status(ServiceStatus::Starting);
+    /// let registration = cluster.register(billing).await?;
+    /// // ... when it can take work:
+    /// registration.set_status(ServiceStatus::Running).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// [`ChangeError`], for example if this node has already registered a service of this name.
+    pub async fn register(&self, service: Service) -> Result<Registration, ChangeError> {
+        // Create the guard before sending the request: if the caller drops this future, the guard
+        // deregisters the service.
+        let registration = Registration::new(Arc::downgrade(self.channels()), service.name.clone());
+        self.edit_as(Some(registration.guard), RecordEdit::Register(service)).await?;
+        Ok(registration)
+    }
+
+    /// Changes the status of a service of this node.
+    ///
+    /// # Errors
+    /// [`ChangeError`] if it is not registered.
+    pub async fn set_status(&self, name: &str, status: ServiceStatus) -> Result<(), ChangeError> {
+        self.edit_record(RecordEdit::SetStatus { name: name.to_owned(), status }).await
+    }
+
+    /// Sets the status of a service to draining: it gets no new work and finishes what it has.
+    ///
+    /// # Errors
+    /// [`ChangeError`] if it is not registered.
+    pub async fn drain(&self, name: &str) -> Result<(), ChangeError> {
+        self.set_status(name, ServiceStatus::Draining).await
+    }
+
+    /// Deregisters a service of this node. It also works if another part of the program holds its
+    /// [`Registration`].
+    ///
+    /// # Errors
+    /// [`ChangeError`] if it is not registered.
+    pub async fn deregister(&self, name: &str) -> Result<(), ChangeError> {
+        self.edit_record(RecordEdit::Deregister(name.to_owned())).await
+    }
+}
 
 /// A service that this node offers. Dropping it deregisters the service. The drop has no effect if
 /// the service was already deregistered or replaced, even if a new service has the same name by
 /// then.
 ///
-/// It does not keep the node running; a [`Cluster`](crate::Cluster) handle does.
+/// It does not keep the node running; a [`Cluster`] handle does.
 #[derive(Debug)]
 #[must_use = "the service is deregistered when this is dropped"]
 pub struct Registration {
@@ -26,12 +78,8 @@ pub struct Registration {
 }
 
 impl Registration {
-    pub(crate) fn new(channels: Weak<Channels>, name: String) -> Self {
+    fn new(channels: Weak<Channels>, name: String) -> Self {
         Self { channels, name, guard: GuardId::new(), kept: false }
-    }
-
-    pub(crate) const fn guard(&self) -> GuardId {
-        self.guard
     }
 
     /// Returns the name of the service.
@@ -63,7 +111,7 @@ impl Registration {
     }
 
     /// Keeps the service registered until the node stops or
-    /// [`Cluster::deregister`](crate::Cluster::deregister) is called.
+    /// [`Cluster::deregister`] is called.
     pub fn keep(mut self) {
         self.kept = true;
     }

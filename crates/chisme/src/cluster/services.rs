@@ -10,7 +10,7 @@ use rand::seq::SliceRandom;
 use tokio::sync::watch;
 
 use crate::cluster::stream_adapter::Polled;
-use crate::view::clock::Published;
+use crate::view::snapshot::Published;
 use crate::{Cluster, Instance, Snapshot, Stopped};
 
 /// Why [`wait_for_services`](Cluster::wait_for_services) failed.

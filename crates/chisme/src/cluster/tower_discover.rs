@@ -98,7 +98,7 @@ mod tests {
     use tokio::sync::watch;
 
     use super::*;
-    use crate::view::clock::Published;
+    use crate::view::snapshot::Published;
     use crate::{Member, Snapshot};
 
     /// Returns the view of a node in which `a` and `b` offer a service, and have these states.

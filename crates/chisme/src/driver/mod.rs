@@ -25,17 +25,17 @@ use tracing::Instrument;
 
 pub(crate) use self::publishing::Publisher;
 pub(crate) use self::requests::Request;
-use crate::Event;
 use crate::driver::service_owners::Owners;
-use crate::net::address_watch::Alarm;
 use crate::net::icmp;
 use crate::net::interfaces::Guess;
 use crate::net::lifelines::{FirstBytes, LifelineEvent, Lifelines};
 use crate::net::udp::{self, Received, Sockets};
 use crate::seed::Seeds;
 use crate::seed::warnings::Silence;
+use crate::system::alarm::Alarm;
 use crate::system::thread::in_background;
 use crate::view::clock::Clock;
+use crate::view::event::Event;
 
 /// The maximum number of datagrams read before a due timer fires. No socket holds more by default on Linux.
 const MAX_DATAGRAMS: usize = 1_024;

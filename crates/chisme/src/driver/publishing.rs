@@ -7,10 +7,9 @@ use chisme_view::Snapshot;
 use tokio::sync::{broadcast, watch};
 
 use super::Driver;
-use crate::Event;
-use crate::cluster::event_stream::Versioned;
-use crate::cluster::messages::Deliverer;
-use crate::view::clock::Published;
+use crate::view::event::{Event, Versioned};
+use crate::view::snapshot::Published;
+use crate::view::subscriptions::Deliverer;
 
 /// The channels from the task to its handles.
 #[derive(Debug)]

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use chisme_proto::{
     Command, Contact, ContactReport, Encryption, Input, KeyChange, KeyRing, MemberKeys,
-    MessageKind, PublishError, RecordEdit, RecordError, RequestId,
+    MessageKind, NodeName, PublishError, RecordEdit, RecordError, RequestId,
 };
 use tokio::sync::oneshot;
 
@@ -14,7 +14,7 @@ use super::Driver;
 use crate::driver::service_owners::GuardId;
 use crate::net::interfaces::{self, Guess};
 use crate::seed::Seeds;
-use crate::{KeyUse, NodeName, Status};
+use crate::view::status::{KeyUse, Status};
 
 /// The maximum number of blocked addresses.
 const MAX_BLOCKED: usize = 1_024;

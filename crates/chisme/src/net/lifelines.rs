@@ -15,7 +15,8 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
-use crate::net::udp::Sockets;
+use super::tcp;
+use super::udp::Sockets;
 
 /// The limits of connections that others have opened, for each listening socket: in all, and from one IP address.
 /// Three are usual.
@@ -122,7 +123,7 @@ impl Lifelines {
 
 /// Opens a lifeline and waits for its end. Returns whether it was open.
 async fn hold(from: IpAddr, to: SocketAddr, bytes: &[u8]) -> bool {
-    let connected = timeout(CONNECT_TIMEOUT, crate::net::udp::connect(from, to)).await;
+    let connected = timeout(CONNECT_TIMEOUT, tcp::connect(from, to)).await;
     let Ok(Ok(mut stream)) = connected else { return false };
     let len = u16::try_from(bytes.len()).expect("a datagram is far below 64 KiB");
     // An error shows again at the end.

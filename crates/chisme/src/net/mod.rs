@@ -5,4 +5,5 @@ pub(crate) mod icmp;
 pub(crate) mod interfaces;
 pub(crate) mod lifelines;
 mod reply_source;
+mod tcp;
 pub(crate) mod udp;

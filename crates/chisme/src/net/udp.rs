@@ -2,16 +2,18 @@
 
 use std::io::{self, IoSliceMut};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::ops::RangeInclusive;
 use std::os::fd::AsFd;
 use std::time::Duration;
 
 use quinn_udp::{RecvMeta, Transmit, UdpSocketState};
-use socket2::{Domain, Protocol, SockRef, Socket as RawSocket, TcpKeepalive, Type};
+use socket2::{Domain, Protocol, Socket as RawSocket, Type};
 use tokio::io::Interest;
-use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket};
+use tokio::net::{TcpListener, UdpSocket};
 use tokio::time::timeout;
 
-use crate::net::reply_source::Sources;
+use super::reply_source::Sources;
+use super::tcp;
 
 /// The socket buffers hold a burst of datagrams until the task runs. The kernel may grant less.
 ///
@@ -28,16 +30,6 @@ const MAX_ERRORS: usize = 64;
 
 /// How long a host may take to refuse a datagram.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// How long a TCP connection is idle before the kernel asks whether the other end still is there. Firewalls forget
-/// idle connections after some minutes.
-const KEEPALIVE: Duration = Duration::from_secs(60);
-
-/// The same for a connection that another node has opened. If its host is gone, the connection must end some time.
-const ACCEPTED_KEEPALIVE: Duration = Duration::from_secs(600);
-
-/// The limit of TCP connections that wait to be accepted.
-const BACKLOG: i32 = 128;
 
 /// The sockets of a node: one, or one for each family.
 #[derive(Debug)]
@@ -79,6 +71,25 @@ impl Sockets {
             all.push(socket);
         }
         Ok(Self { all, turn: 0, sources: Sources::default() })
+    }
+
+    /// Binds all addresses of this host, at the first of `ports` that is free.
+    pub(crate) fn bind_first_free(ports: RangeInclusive<u16>) -> io::Result<Self> {
+        let mut refused = io::Error::from(io::ErrorKind::AddrInUse);
+        for port in ports {
+            for any in [IpAddr::V6(Ipv6Addr::UNSPECIFIED), IpAddr::V4(Ipv4Addr::UNSPECIFIED)] {
+                match Self::bind(&[SocketAddr::new(any, port)]) {
+                    Ok(sockets) => return Ok(sockets),
+                    Err((_, error)) if error.kind() == io::ErrorKind::AddrInUse => {
+                        refused = error;
+                        break;
+                    }
+                    // This host has no IPv6: try IPv4 alone.
+                    Err((_, error)) => refused = error,
+                }
+            }
+        }
+        Err(refused)
     }
 
     pub(crate) fn local_addrs(&self) -> Vec<SocketAddr> {
@@ -127,7 +138,7 @@ impl Sockets {
     pub(crate) fn listeners(
         &self,
     ) -> impl Iterator<Item = (SocketAddr, io::Result<TcpListener>)> + '_ {
-        self.all.iter().map(|socket| (socket.local, socket.listen()))
+        self.all.iter().map(|socket| (socket.local, tcp::listen(socket.local, socket.dual_stack)))
     }
 
     fn towards(&self, addr: SocketAddr) -> Option<&Socket> {
@@ -197,14 +208,6 @@ pub(crate) async fn answer(socket: UdpSocket) -> Option<Vec<u8>> {
     Some(buffer)
 }
 
-/// Opens a TCP connection that costs nothing while it is idle, apart from keepalives.
-pub(crate) async fn connect(from: IpAddr, to: SocketAddr) -> io::Result<TcpStream> {
-    let socket = if to.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-    socket.bind(SocketAddr::new(from, 0))?;
-    SockRef::from(&socket).set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE))?;
-    socket.connect(to).await
-}
-
 fn unspecified(addr: SocketAddr) -> IpAddr {
     if addr.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() }
 }
@@ -239,22 +242,6 @@ impl Socket {
         let datagram = Transmit { destination, ecn: None, contents, segment_size: None, src_ip };
         // Call the kernel directly: tokio would first wait until the socket is writable.
         self.messages.try_send((&self.udp).into(), &datagram).is_ok()
-    }
-
-    /// Listens for TCP connections at the address of this socket.
-    fn listen(&self) -> io::Result<TcpListener> {
-        let raw = RawSocket::new(Domain::for_address(self.local), Type::STREAM, None)?;
-        if self.local.is_ipv6() {
-            raw.set_only_v6(!self.dual_stack)?;
-        }
-        // Connections of an earlier process may still occupy the port.
-        raw.set_reuse_address(true)?;
-        raw.set_nonblocking(true)?;
-        // Connections take over this setting.
-        raw.set_tcp_keepalive(&TcpKeepalive::new().with_time(ACCEPTED_KEEPALIVE))?;
-        raw.bind(&self.local.into())?;
-        raw.listen(BACKLOG)?;
-        TcpListener::from_std(raw.into())
     }
 
     fn try_receive(&self, buffer: &mut [u8]) -> io::Result<Received> {

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use hickory_resolver::proto::rr::{RData, RecordType};
 
+use super::lookup::{LOOKUP_LIMIT, Target};
 use super::name_servers::more_serious;
-use super::resolver::{LOOKUP_LIMIT, Target};
 use super::system_files::System;
 use super::{ResolverSettings, SeedError};
 

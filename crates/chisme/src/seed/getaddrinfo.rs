@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, ToSocketAddrs};
 
-use super::resolver::Target;
+use super::lookup::Target;
 use super::{ResolverSettings, SeedError};
 use crate::system::thread::in_background;
 

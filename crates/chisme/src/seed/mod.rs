@@ -7,6 +7,7 @@
 mod dns;
 #[cfg(not(feature = "dns"))]
 mod getaddrinfo;
+mod lookup;
 #[cfg(feature = "dns")]
 mod name_servers;
 mod resolver;
@@ -19,12 +20,13 @@ pub(crate) mod warnings;
 use std::net::SocketAddr;
 
 pub use chisme_proto::Contact;
-pub use resolver::{Resolver, ResolverSettings};
-pub(crate) use sources::SeedAddresses;
+pub use lookup::ResolverSettings;
+pub use resolver::Resolver;
 pub use sources::{
     ChannelSeeds, DnsSeeds, FileSeeds, SeedFuture, SeedOutcome, SeedSource, SeedStatus, Seeds,
     StaticSeeds,
 };
+pub(crate) use sources::{SeedAddresses, dns_sources};
 pub use syntax::{ParseSeedError, Seed};
 
 /// Why a look-up returned no contacts. The contacts of earlier look-ups stay in use.

@@ -1,9 +1,8 @@
-//! Resolves seeds to addresses. `dns` asks name servers; without the feature `dns`, `system` asks the resolver of the
+//! Resolves seeds to addresses. `dns` asks name servers; without the feature `dns`, `getaddrinfo` asks the resolver of the
 //! operating system.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
-use std::time::Duration;
 
 use chisme_proto::{Contact, DEFAULT_PORT, MAX_SEEDS, NodeName, PORT_SPAN};
 use tokio::task::JoinSet;
@@ -13,45 +12,14 @@ use tokio::time::Instant;
 use super::dns::Lookup;
 #[cfg(not(feature = "dns"))]
 use super::getaddrinfo::Lookup;
+use super::lookup::{GATHER_LIMIT, LOOKUP_LIMIT, ResolverSettings, gather};
 use super::syntax::SeedKind;
 use super::{Seed, SeedError};
-
-/// The maximum duration of one look-up, including all its queries.
-pub(super) const LOOKUP_LIMIT: Duration = Duration::from_secs(5);
-
-/// When parallel look-ups end. Those that are not done by then count as timeouts. It is below
-/// [`LOOKUP_LIMIT`], so that the results of the others are not lost.
-pub(super) const GATHER_LIMIT: Duration = Duration::from_millis(4_700);
-
-/// How host names are resolved.
-#[derive(Clone, Debug, Default)]
-#[non_exhaustive]
-pub struct ResolverSettings {
-    /// The name servers to query, over UDP and TCP. If empty, those of the system
-    /// (`/etc/resolv.conf`).
-    #[cfg(feature = "dns")]
-    pub nameservers: Vec<SocketAddr>,
-}
-
-#[cfg(feature = "dns")]
-impl ResolverSettings {
-    /// Uses these name servers instead of those of the system.
-    pub fn with_nameservers(nameservers: Vec<SocketAddr>) -> Self {
-        Self { nameservers }
-    }
-}
 
 /// Resolves seeds. Clones share one resolver. Nothing is cached, so the next look-up sees a changed
 /// record.
 #[derive(Clone, Debug)]
 pub struct Resolver(Arc<Lookup>);
-
-/// A target of an SRV record.
-pub(super) struct Target {
-    pub(super) host: String,
-    /// Zero stands for the default port.
-    pub(super) port: u16,
-}
 
 impl Resolver {
     /// Returns a resolver with these settings. It reads and sends nothing before the first look-up.
@@ -143,32 +111,6 @@ impl Resolver {
 fn contacts_at(ips: &[IpAddr], port: u16) -> Vec<Contact> {
     let addrs = ips.iter().map(|&ip| SocketAddr::new(ip, port));
     addrs.map(|addr| Contact { addr, wanted_name: None }).collect()
-}
-
-/// Waits for parallel look-ups until `until` and returns their results. Returns an error only if
-/// all of them failed.
-pub(super) async fn gather<T: 'static>(
-    mut lookups: JoinSet<Result<T, SeedError>>,
-    until: Instant,
-) -> Result<Vec<T>, SeedError> {
-    let mut found = Vec::new();
-    let mut failed = None;
-    loop {
-        match tokio::time::timeout_at(until, lookups.join_next()).await {
-            Ok(None) => break,
-            Ok(Some(Ok(Ok(one)))) => found.push(one),
-            Ok(Some(Ok(Err(error)))) => failed = Some(error),
-            Ok(Some(Err(panicked))) => failed = Some(SeedError::Other(panicked.to_string())),
-            Err(_) => {
-                failed = Some(SeedError::Timeout);
-                break;
-            }
-        }
-    }
-    match failed {
-        Some(error) if found.is_empty() => Err(error),
-        _ => Ok(found),
-    }
 }
 
 /// Returns whether `host` is the name of this machine, with or without its domain.

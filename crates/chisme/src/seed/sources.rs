@@ -13,8 +13,8 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::resolver::{GATHER_LIMIT, LOOKUP_LIMIT, gather};
-use super::{Resolver, Seed, SeedError};
+use super::lookup::{GATHER_LIMIT, LOOKUP_LIMIT, gather};
+use super::{ParseSeedError, Resolver, Seed, SeedError};
 
 /// The future that [`SeedSource::contacts`] returns. It is boxed so that a node can hold sources of
 /// different types.
@@ -84,6 +84,19 @@ impl SeedSource for DnsSeeds {
     fn contacts(&self) -> SeedFuture<'_> {
         Box::pin(self.resolver.contacts(&self.seed))
     }
+}
+
+/// Parses the seeds and returns a source for each.
+pub(crate) fn dns_sources(
+    seeds: &[String],
+    resolver: &Resolver,
+) -> Result<Vec<Box<dyn SeedSource>>, ParseSeedError> {
+    let mut sources: Vec<Box<dyn SeedSource>> = Vec::new();
+    for text in seeds {
+        let seed: Seed = text.parse()?;
+        sources.push(Box::new(DnsSeeds::new(seed, resolver.clone())));
+    }
+    Ok(sources)
 }
 
 /// A file with one seed per line, which is read again for each look-up. Empty lines and lines that

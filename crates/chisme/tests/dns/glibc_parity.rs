@@ -102,7 +102,11 @@ fn seeds_are_found_whenever_getent_finds_them() {
     let status = Command::new("unshare")
         .args(["--net", "--mount", "--pid", "--fork", "--kill-child"])
         .arg(program)
-        .args(["--exact", "glibc_parity::seeds_are_found_whenever_getent_finds_them", "--nocapture"])
+        .args([
+            "--exact",
+            "glibc_parity::seeds_are_found_whenever_getent_finds_them",
+            "--nocapture",
+        ])
         .env(INSIDE, "1")
         .status();
     assert!(status.expect("started").success());

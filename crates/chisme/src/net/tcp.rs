@@ -1,0 +1,42 @@
+//! The TCP sockets of lifelines, with keepalives.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use socket2::{Domain, SockRef, Socket as RawSocket, TcpKeepalive, Type};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
+
+/// How long a TCP connection is idle before the kernel asks whether the other end still is there. Firewalls forget
+/// idle connections after some minutes.
+const KEEPALIVE: Duration = Duration::from_secs(60);
+
+/// The same for a connection that another node has opened. If its host is gone, the connection must end some time.
+const ACCEPTED_KEEPALIVE: Duration = Duration::from_secs(600);
+
+/// The limit of TCP connections that wait to be accepted.
+const BACKLOG: i32 = 128;
+
+/// Opens a TCP connection that costs nothing while it is idle, apart from keepalives.
+pub(super) async fn connect(from: IpAddr, to: SocketAddr) -> io::Result<TcpStream> {
+    let socket = if to.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    socket.bind(SocketAddr::new(from, 0))?;
+    SockRef::from(&socket).set_tcp_keepalive(&TcpKeepalive::new().with_time(KEEPALIVE))?;
+    socket.connect(to).await
+}
+
+/// Listens for TCP connections at `addr`. With `dual_stack`, an IPv6 listener also accepts IPv4.
+pub(super) fn listen(addr: SocketAddr, dual_stack: bool) -> io::Result<TcpListener> {
+    let raw = RawSocket::new(Domain::for_address(addr), Type::STREAM, None)?;
+    if addr.is_ipv6() {
+        raw.set_only_v6(!dual_stack)?;
+    }
+    // Connections of an earlier process may still occupy the port.
+    raw.set_reuse_address(true)?;
+    raw.set_nonblocking(true)?;
+    // Connections take over this setting.
+    raw.set_tcp_keepalive(&TcpKeepalive::new().with_time(ACCEPTED_KEEPALIVE))?;
+    raw.bind(&addr.into())?;
+    raw.listen(BACKLOG)?;
+    TcpListener::from_std(raw.into())
+}

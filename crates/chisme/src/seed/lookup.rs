@@ -1,0 +1,68 @@
+//! What all lookups share: settings, timeouts, and waiting for several at once.
+
+#[cfg(feature = "dns")]
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use super::SeedError;
+
+/// The maximum duration of one look-up, including all its queries.
+pub(super) const LOOKUP_LIMIT: Duration = Duration::from_secs(5);
+
+/// When parallel look-ups end. Those that are not done by then count as timeouts. It is below
+/// [`LOOKUP_LIMIT`], so that the results of the others are not lost.
+pub(super) const GATHER_LIMIT: Duration = Duration::from_millis(4_700);
+
+/// How host names are resolved.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct ResolverSettings {
+    /// The name servers to query, over UDP and TCP. If empty, those of the system
+    /// (`/etc/resolv.conf`).
+    #[cfg(feature = "dns")]
+    pub nameservers: Vec<SocketAddr>,
+}
+
+#[cfg(feature = "dns")]
+impl ResolverSettings {
+    /// Uses these name servers instead of those of the system.
+    pub fn with_nameservers(nameservers: Vec<SocketAddr>) -> Self {
+        Self { nameservers }
+    }
+}
+
+/// A target of an SRV record.
+pub(super) struct Target {
+    pub(super) host: String,
+    /// Zero stands for the default port.
+    pub(super) port: u16,
+}
+
+/// Waits for parallel look-ups until `until` and returns their results. Returns an error only if
+/// all of them failed.
+pub(super) async fn gather<T: 'static>(
+    mut lookups: JoinSet<Result<T, SeedError>>,
+    until: Instant,
+) -> Result<Vec<T>, SeedError> {
+    let mut found = Vec::new();
+    let mut failed = None;
+    loop {
+        match tokio::time::timeout_at(until, lookups.join_next()).await {
+            Ok(None) => break,
+            Ok(Some(Ok(Ok(one)))) => found.push(one),
+            Ok(Some(Ok(Err(error)))) => failed = Some(error),
+            Ok(Some(Err(panicked))) => failed = Some(SeedError::Other(panicked.to_string())),
+            Err(_) => {
+                failed = Some(SeedError::Timeout);
+                break;
+            }
+        }
+    }
+    match failed {
+        Some(error) if found.is_empty() => Err(error),
+        _ => Ok(found),
+    }
+}

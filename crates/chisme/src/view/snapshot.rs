@@ -1,0 +1,64 @@
+//! The snapshot of all members that handles read, and how events update it.
+
+use std::sync::Arc;
+
+use chisme_proto::{Event as NodeEvent, Node, NodeName, Reach};
+use chisme_view::Snapshot;
+
+use super::clock::Clock;
+
+/// A snapshot and its version, which grows with every change. A reader skips the events that the snapshot already
+/// contains.
+#[derive(Clone, Debug)]
+pub(crate) struct Published {
+    pub(crate) version: u64,
+    pub(crate) snapshot: Arc<Snapshot>,
+    pub(crate) reach: Reach,
+}
+
+impl Published {
+    /// Returns all that the node knows now.
+    pub(crate) fn of(node: &Node, clock: &Clock, version: u64) -> Self {
+        let others = node.members().into_iter().map(|view| clock.member(view));
+        let snapshot = Arc::new(Snapshot::new(clock.member(node.local()), others));
+        Self { version, snapshot, reach: node.reach() }
+    }
+
+    /// Adds what the node knows now of the members in these events, and of itself. The caller sets the version.
+    pub(crate) fn update(&mut self, node: &Node, clock: &Clock, events: &[NodeEvent]) {
+        self.reach = node.reach();
+        // It is copied only if somebody still has the last one.
+        let snapshot = Arc::make_mut(&mut self.snapshot);
+        snapshot.set(clock.member(node.local()));
+        for name in events.iter().filter_map(changed_member) {
+            match node.member(name) {
+                Some(view) => snapshot.set(clock.member(view)),
+                // It was down or has left, and is forgotten already.
+                None => snapshot.remove(name),
+            }
+        }
+        let mut forgotten = Vec::new();
+        for member in snapshot.departed() {
+            if node.member(&member.name).is_none() {
+                forgotten.push(member.name.clone());
+            }
+        }
+        for name in &forgotten {
+            snapshot.remove(name);
+        }
+    }
+}
+
+/// Returns the other member that an event changes in the snapshot.
+const fn changed_member(event: &NodeEvent) -> Option<&NodeName> {
+    match event {
+        NodeEvent::Up(view)
+        | NodeEvent::Suspect(view)
+        | NodeEvent::Busy(view)
+        | NodeEvent::Recovered(view)
+        | NodeEvent::Down(view)
+        | NodeEvent::Left(view)
+        | NodeEvent::Updated(view) => Some(&view.name),
+        _ => None,
+    }
+}

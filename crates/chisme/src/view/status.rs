@@ -1,0 +1,42 @@
+//! The status report of a node.
+
+use std::time::SystemTime;
+
+use chisme_proto::{KeyId, NodeStatus};
+
+use crate::seed::SeedStatus;
+
+/// The status of a node: counters, sizes and the last result of each seed source.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Status {
+    /// The status of the state machine.
+    pub node: NodeStatus,
+    /// One entry per seed source.
+    pub seeds: Vec<SeedStatus>,
+    /// The number of seed addresses that belong to other nodes, if this node has no members and no
+    /// seed answers. Otherwise 0.
+    pub unanswered: usize,
+    /// The keys that open datagrams, the one that seals first.
+    pub keys: Vec<KeyUse>,
+    /// The number of datagrams that the kernel did not accept.
+    pub not_sent: u64,
+    /// The number of socket errors while reading. After each, the node pauses reading for 10 ms.
+    pub not_received: u64,
+    /// The number of datagrams dropped because of [`Cluster::block`](crate::Cluster::block).
+    pub blocked: u64,
+}
+
+/// A key that opens datagrams. It is derived from a cookie and the name of the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct KeyUse {
+    /// Its id.
+    pub id: KeyId,
+    /// Whether this node seals with it.
+    pub seals: bool,
+    /// Whether this node also encrypts the datagrams that it seals with it.
+    pub encrypts: bool,
+    /// When it last opened a datagram.
+    pub last_used: Option<SystemTime>,
+}
