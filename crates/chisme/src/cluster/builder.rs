@@ -15,9 +15,9 @@ use tracing::Instrument;
 
 use super::handle::{Channels, Cluster, FixedSettings};
 use super::key_derivation::key_ring;
-use super::messages::MAX_UNDER_WAY;
+use super::messages::MAX_IN_FLIGHT;
 use crate::driver::{Driver, Ended, Publisher, SaveCookie, State};
-use crate::net::interfaces::{self, Guess};
+use crate::net::interfaces::{self, GuessedEndpoints};
 use crate::net::lifelines::Lifelines;
 use crate::net::udp::Sockets;
 use crate::seed::{self, Resolver, ResolverSettings, Seed, SeedSource, Seeds, dns_sources};
@@ -328,13 +328,13 @@ impl Builder {
             Some(session) => session,
             None => new_session()?,
         };
-        let (tell, started) = oneshot::channel();
+        let (sender, started) = oneshot::channel();
         let spawned = thread::run(
-            move || self.run(session, tell),
+            move || self.run(session, sender),
             // Runs when the runtime and its sockets are gone.
             |ended: Option<Ended>| {
                 if let Some(ended) = ended {
-                    ended.tell();
+                    ended.notify();
                 }
             },
         );
@@ -345,21 +345,21 @@ impl Builder {
         }
     }
 
-    /// Runs the node to its end. As soon as its sockets are open, `tell` gets its handle.
+    /// Runs the node to its end. As soon as its sockets are open, `sender` gets its handle.
     async fn run(
         self,
         session: Session,
-        tell: oneshot::Sender<Result<Cluster, StartError>>,
+        sender: oneshot::Sender<Result<Cluster, StartError>>,
     ) -> Option<Ended> {
         let (handle, driver) = match self.open(session) {
             Ok(opened) => opened,
             Err(error) => {
-                _ = tell.send(Err(error));
+                _ = sender.send(Err(error));
                 return None;
             }
         };
         // The caller may have dropped its future.
-        _ = tell.send(Ok(handle));
+        _ = sender.send(Ok(handle));
         let span = crate::telemetry::log::span(driver.node.name());
         Some(driver.run().instrument(span).await)
     }
@@ -410,13 +410,13 @@ impl Builder {
                 clock: clock.clone(),
                 events: event_receiver,
                 subscriptions,
-                publishing: Semaphore::new(MAX_UNDER_WAY),
+                publishing: Semaphore::new(MAX_IN_FLIGHT),
                 stopped: stopped_receiver,
             },
             FixedSettings { name, cluster, bound, resolver, allowed: self.allowed.clone() },
         );
         let siblings = self.siblings;
-        let guess = guessed.then(|| Guess::new(sockets.local_addrs(), endpoints));
+        let guess = guessed.then(|| GuessedEndpoints::new(sockets.local_addrs(), endpoints));
         let state = State::default();
         let lifelines = if self.lifelines {
             Lifelines::listen(&sockets, &self.allowed)
@@ -442,13 +442,13 @@ impl Builder {
 }
 
 /// Checks the addresses that the user wants.
-fn check_bind(asked: &[SocketAddr]) -> Result<(), StartError> {
+fn check_bind(requested: &[SocketAddr]) -> Result<(), StartError> {
     for family in [SocketAddr::is_ipv4, SocketAddr::is_ipv6] {
-        if let Some(&second) = asked.iter().filter(|addr| family(addr)).nth(1) {
+        if let Some(&second) = requested.iter().filter(|addr| family(addr)).nth(1) {
             return Err(StartError::TooManyAddresses(second));
         }
     }
-    for &addr in asked {
+    for &addr in requested {
         if addr.port() == KERNEL_PORT {
             let why = "this port must stay closed, because others ask there whether the host lives";
             return Err(StartError::Bind { addr, error: io::Error::other(why) });
@@ -457,10 +457,10 @@ fn check_bind(asked: &[SocketAddr]) -> Result<(), StartError> {
     Ok(())
 }
 
-fn bind(asked: &[SocketAddr]) -> Result<Sockets, StartError> {
-    check_bind(asked)?;
-    if !asked.is_empty() {
-        return Sockets::bind(asked).map_err(|(addr, error)| StartError::Bind { addr, error });
+fn bind(requested: &[SocketAddr]) -> Result<Sockets, StartError> {
+    check_bind(requested)?;
+    if !requested.is_empty() {
+        return Sockets::bind(requested).map_err(|(addr, error)| StartError::Bind { addr, error });
     }
     let last = DEFAULT_PORT + PORT_SPAN - 1;
     Sockets::bind_first_free(DEFAULT_PORT..=last)

@@ -8,7 +8,7 @@ use futures_core::Stream;
 use tokio::sync::{broadcast, watch};
 
 use super::handle::Cluster;
-use super::stream_adapter::Polled;
+use super::stream_adapter::StreamAdapter;
 use crate::view::event::{Event, Versioned};
 use crate::view::snapshot::Published;
 
@@ -22,7 +22,7 @@ impl Cluster {
 
 /// A stream of events that starts with a snapshot. A slow reader does not delay the protocol.
 #[derive(Debug)]
-pub struct Events(Polled<Reader, Event>);
+pub struct Events(StreamAdapter<Reader, Event>);
 
 #[derive(Debug)]
 struct Reader {
@@ -38,7 +38,7 @@ impl Events {
         snapshots: watch::Receiver<Published>,
     ) -> Self {
         let reader = Reader { receiver, snapshots, seen: None };
-        Self(Polled::new(reader, |mut reader| {
+        Self(StreamAdapter::new(reader, |mut reader| {
             Box::pin(async {
                 let event = reader.next().await;
                 (reader, event)

@@ -21,7 +21,7 @@ use crate::view::status::Status;
 use crate::view::subscriptions::Subscriptions;
 
 /// The maximum duration of [`Cluster::leave`]: the limit of the protocol and a margin.
-const LEAVE_LIMIT: Duration = Duration::from_secs(2);
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A running node of a cluster.
 ///
@@ -239,7 +239,7 @@ impl Cluster {
         // If it has stopped already, its sockets may still be open for a moment.
         let _ = self.request(Request::Leave).await;
         // The protocol limits the duration of a leave. This timeout only matters if the host is stuck.
-        let _ = tokio::time::timeout(LEAVE_LIMIT, self.stopped()).await;
+        let _ = tokio::time::timeout(LEAVE_TIMEOUT, self.stopped()).await;
     }
 
     /// Waits until the node has stopped, and returns the reason. None if its thread has panicked.

@@ -5,9 +5,9 @@ use std::sync::{Mutex, PoisonError};
 use chisme_proto::{ClusterName, Cookie, KeyRing, StretchedCookie};
 
 /// The maximum number of cached cookies. A process rarely has more than one.
-const MAX_REMEMBERED: usize = 8;
+const CACHE_CAPACITY: usize = 8;
 
-static REMEMBERED: Mutex<Vec<(Cookie, StretchedCookie)>> = Mutex::new(Vec::new());
+static CACHE: Mutex<Vec<(Cookie, StretchedCookie)>> = Mutex::new(Vec::new());
 
 /// Derives the keys. That takes about 25 ms for each cookie.
 pub(super) fn key_ring(cookie: &Cookie, accepted: &[Cookie], cluster: &ClusterName) -> KeyRing {
@@ -22,14 +22,14 @@ pub(super) fn key_ring(cookie: &Cookie, accepted: &[Cookie], cluster: &ClusterNa
 pub(super) fn stretch(cookie: &Cookie) -> StretchedCookie {
     // Keep the lock while stretching, so that two nodes that start at the same time do the work
     // only once.
-    let mut remembered = REMEMBERED.lock().unwrap_or_else(PoisonError::into_inner);
-    if let Some((_, stretched)) = remembered.iter().find(|(known, _)| known == cookie) {
+    let mut cache = CACHE.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some((_, stretched)) = cache.iter().find(|(known, _)| known == cookie) {
         return stretched.clone();
     }
     let stretched = StretchedCookie::stretch(cookie);
-    if remembered.len() == MAX_REMEMBERED {
-        remembered.remove(0);
+    if cache.len() == CACHE_CAPACITY {
+        cache.remove(0);
     }
-    remembered.push((cookie.clone(), stretched.clone()));
+    cache.push((cookie.clone(), stretched.clone()));
     stretched
 }

@@ -1,4 +1,4 @@
-//! The keys of the cluster, and how to change them.
+//! Key rotation: lists, adds and revokes the keys of the cluster.
 
 use std::time::Duration;
 
@@ -12,8 +12,8 @@ use crate::driver::Request;
 use crate::system::thread::in_background;
 
 /// How long a change waits for the end of another one, and how often it looks.
-const LONGEST_WAIT: Duration = Duration::from_secs(15);
-const PAUSE: Duration = Duration::from_millis(200);
+const BUSY_TIMEOUT: Duration = Duration::from_secs(15);
+const BUSY_RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Why a key was not changed. No member has changed anything.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -155,16 +155,16 @@ impl Cluster {
 
     /// Waits for the end of another change, because members refuse a second one.
     async fn change_keys(&self, change: KeyChange) -> Result<Vec<MemberKeys>, KeyError> {
-        let end = Instant::now() + LONGEST_WAIT;
+        let end = Instant::now() + BUSY_TIMEOUT;
         loop {
-            match self.ask_members(change.clone()).await {
-                Err(KeyError::Busy) if Instant::now() < end => sleep(PAUSE).await,
+            match self.request_key_change(change.clone()).await {
+                Err(KeyError::Busy) if Instant::now() < end => sleep(BUSY_RETRY_INTERVAL).await,
                 answer => return answer,
             }
         }
     }
 
-    async fn ask_members(&self, change: KeyChange) -> Result<Vec<MemberKeys>, KeyError> {
+    async fn request_key_change(&self, change: KeyChange) -> Result<Vec<MemberKeys>, KeyError> {
         let (answer, members) = oneshot::channel();
         self.request(Request::ChangeKeys { change, answer }).await?;
         let members = members.await.map_err(|_| Stopped)?;

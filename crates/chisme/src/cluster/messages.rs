@@ -11,13 +11,15 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
 use super::handle::{Cluster, Stopped};
-use super::stream_adapter::Polled;
+use super::stream_adapter::StreamAdapter;
 use crate::driver::Request;
 use crate::view::subscriptions::Reader;
 
-/// The maximum number of messages of this node that are under way, and how long a message waits for its turn and the answers.
-pub(crate) const MAX_UNDER_WAY: usize = 64;
-const PATIENCE: Duration = Duration::from_secs(5);
+/// The maximum number of messages of this node that are in flight.
+pub(super) const MAX_IN_FLIGHT: usize = 64;
+
+/// How long a message waits for its turn and for its acknowledgements.
+const PUBLISH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Why [`Cluster::publish`] has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -72,7 +74,7 @@ impl Cluster {
         topic: &str,
         data: Vec<u8>,
     ) -> Result<(), PublishError> {
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + PUBLISH_TIMEOUT;
         let turn = timeout_at(end, self.channels().publishing.acquire());
         let _turn = turn.await.map_err(|_| Refused::Busy)?.map_err(|_| Stopped)?;
         let (answer, result) = oneshot::channel();
@@ -113,11 +115,11 @@ impl Cluster {
 
 /// A stream of messages. The messages of one sender come in order.
 #[derive(Debug)]
-pub struct Messages(Polled<Arc<Reader>, Received>);
+pub struct Messages(StreamAdapter<Arc<Reader>, Received>);
 
 impl Messages {
     fn new(reader: Arc<Reader>) -> Self {
-        Self(Polled::new(reader, |reader| {
+        Self(StreamAdapter::new(reader, |reader| {
             Box::pin(async {
                 let received = reader.next().await;
                 (reader, received)
@@ -125,7 +127,7 @@ impl Messages {
         }))
     }
 
-    /// Returns the next message, or the news that some are missing. None after the node has stopped or its last handle was
+    /// Returns the next message, or a notice that some are missing. None after the node has stopped or its last handle was
     /// dropped.
     ///
     /// Cancel safe.

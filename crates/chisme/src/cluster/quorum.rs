@@ -1,4 +1,4 @@
-//! A hint whether this node may act for the whole cluster.
+//! Tracks whether a majority of the cluster responds to this node: a hint for leader election.
 
 use chisme_proto::Answering;
 use tokio::sync::watch;

@@ -9,7 +9,7 @@ use futures_core::Stream;
 use rand::seq::SliceRandom;
 use tokio::sync::watch;
 
-use crate::cluster::stream_adapter::Polled;
+use crate::cluster::stream_adapter::StreamAdapter;
 use crate::view::snapshot::Published;
 use crate::{Cluster, Instance, Snapshot, Stopped};
 
@@ -116,7 +116,7 @@ pub enum ServiceChange {
 ///
 /// It is a `Stream` of whole lists, too.
 #[derive(Debug)]
-pub struct ServiceWatch(Polled<Watched, Update>);
+pub struct ServiceWatch(StreamAdapter<Watched, Update>);
 
 /// The instances before and after a change.
 type Update = (Vec<Instance>, Vec<Instance>);
@@ -146,7 +146,7 @@ impl Watched {
 impl ServiceWatch {
     pub(crate) fn new(snapshots: watch::Receiver<Published>, service: &str) -> Self {
         let watched = Watched { snapshots, service: service.to_owned(), shown: None };
-        Self(Polled::new(watched, |watched| Box::pin(watched.next())))
+        Self(StreamAdapter::new(watched, |watched| Box::pin(watched.next())))
     }
 
     /// Returns the running instances: the first call at once, later calls as soon as they have

@@ -9,14 +9,14 @@ use std::task::{Context, Poll};
 type Step<S, T> = Pin<Box<dyn Future<Output = (S, Option<T>)> + Send>>;
 
 /// A state, or the running step that will return it with the next item. A dropped caller loses nothing.
-pub(crate) struct Polled<S, T> {
+pub(crate) struct StreamAdapter<S, T> {
     state: Option<S>,
     /// The mutex is never locked. It only allows threads to share a reference to the stream.
     running: Mutex<Option<Step<S, T>>>,
     step: fn(S) -> Step<S, T>,
 }
 
-impl<S, T> Polled<S, T> {
+impl<S, T> StreamAdapter<S, T> {
     pub(crate) const fn new(state: S, step: fn(S) -> Step<S, T>) -> Self {
         Self { state: Some(state), running: Mutex::new(None), step }
     }
@@ -37,8 +37,8 @@ impl<S, T> Polled<S, T> {
     }
 }
 
-impl<S: fmt::Debug, T> fmt::Debug for Polled<S, T> {
+impl<S: fmt::Debug, T> fmt::Debug for StreamAdapter<S, T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Polled").field(&self.state).finish()
+        f.debug_tuple("StreamAdapter").field(&self.state).finish()
     }
 }

@@ -3,7 +3,7 @@
 //! It reads datagrams that have arrived before it fires a due timer. Otherwise a busy node could
 //! time out a probe although the Ack is already in its socket buffer, and suspect a healthy peer.
 //!
-//! `requests` has what handles ask of it, and `publish` what it tells them.
+//! `requests` handles the calls of a `Cluster`, and `publishing` sends snapshots and events back.
 
 mod publishing;
 mod requests;
@@ -25,13 +25,13 @@ use tracing::Instrument;
 
 pub(crate) use self::publishing::Publisher;
 pub(crate) use self::requests::Request;
-use crate::driver::service_owners::Owners;
+use crate::driver::service_owners::ServiceOwners;
 use crate::net::icmp;
-use crate::net::interfaces::Guess;
+use crate::net::interfaces::GuessedEndpoints;
 use crate::net::lifelines::{FirstBytes, LifelineEvent, Lifelines};
 use crate::net::udp::{self, Received, Sockets};
 use crate::seed::Seeds;
-use crate::seed::warnings::Silence;
+use crate::seed::warnings::SeedWarnings;
 use crate::system::alarm::Alarm;
 use crate::system::thread::in_background;
 use crate::view::clock::Clock;
@@ -41,14 +41,14 @@ use crate::view::event::Event;
 const MAX_DATAGRAMS: usize = 1_024;
 
 /// How long the task reads before it lets other tasks of the program run.
-const MAX_READING: Duration = Duration::from_millis(5);
+const MAX_READ_TIME: Duration = Duration::from_millis(5);
 
 /// The maximum number of datagrams that wait for a refusal. Further ones are sent without. As many may wait for a reply at a
 /// new socket. Further ones are dropped.
-const MAX_QUESTIONS: usize = 64;
+const MAX_PROBE_SOCKETS: usize = 64;
 
-/// The maximum number of questions to kernels that wait for an answer. Further ones are dropped. A dead host takes two places.
-const MAX_KERNEL_QUESTIONS: usize = 32;
+/// The maximum number of host probes that wait for an ICMP error. Further ones are dropped. A dead host takes two places.
+const MAX_HOST_PROBES: usize = 32;
 
 /// How long the task pauses after an error of the socket itself.
 const RECEIVE_ERROR_PAUSE: Duration = Duration::from_millis(10);
@@ -65,7 +65,7 @@ pub(crate) struct Driver {
     pub(crate) requests: mpsc::Receiver<Request>,
     pub(crate) siblings: Option<watch::Receiver<Vec<Sibling>>>,
     /// None if the user has set the addresses to advertise.
-    pub(crate) guess: Option<Guess>,
+    pub(crate) guess: Option<GuessedEndpoints>,
     pub(crate) seeds: Arc<Seeds>,
     pub(crate) save_cookie: Option<SaveCookie>,
     pub(crate) publisher: Publisher,
@@ -79,8 +79,8 @@ pub(crate) struct Ended {
 }
 
 impl Ended {
-    /// Tells all who wait for the end. The sockets must be closed by now, because they may start another node.
-    pub(crate) fn tell(self) {
+    /// Wakes all who wait for the end. The sockets must be closed by now, because they may start another node.
+    pub(crate) fn notify(self) {
         if self.reason.is_some() {
             self.stopped.send_replace(self.reason);
         }
@@ -92,8 +92,8 @@ impl Ended {
 pub(crate) struct State {
     /// Datagrams that wait for a refusal. Only a connected socket gets ICMP errors.
     awaiting_refusal: JoinSet<Option<Input<'static>>>,
-    /// Questions to the kernels of members' hosts. Pings to suspects must not take their places.
-    kernel_questions: JoinSet<Option<Input<'static>>>,
+    /// Probes of members' hosts. Pings to suspects must not take their places.
+    host_probes: JoinSet<Option<Input<'static>>>,
     /// Datagrams that wait for a reply at a new socket. Behind a virtual address, a new flow may reach another host.
     awaiting_reply: JoinSet<Option<(SocketAddr, Vec<u8>)>>,
     lookups: JoinSet<Vec<Contact>>,
@@ -108,7 +108,7 @@ pub(crate) struct State {
     edits: BTreeMap<RequestId, oneshot::Sender<Result<(), RecordError>>>,
     published: BTreeMap<RequestId, oneshot::Sender<Result<(), PublishError>>>,
     key_changes: BTreeMap<RequestId, oneshot::Sender<Vec<MemberKeys>>>,
-    owners: Owners,
+    owners: ServiceOwners,
     last_request: u64,
     blocked: BTreeSet<SocketAddr>,
     dropped_blocked: u64,
@@ -117,7 +117,7 @@ pub(crate) struct State {
     version: u64,
     /// Why the node has stopped.
     stopped: Option<StopReason>,
-    silence: Silence,
+    seed_warnings: SeedWarnings,
     #[cfg(feature = "metrics")]
     metrics: crate::telemetry::metrics::Metrics,
 }
@@ -127,8 +127,8 @@ enum Wake {
     Readable,
     Due,
     Request(Option<Request>),
-    /// A question has ended. The host of the member may have answered.
-    Asked(Option<Input<'static>>),
+    /// A probe has ended. The member's host may have responded with an ICMP error.
+    Probed(Option<Input<'static>>),
     /// The reply to a datagram in `awaiting_reply`, with its sender. None if there was none in time.
     ReplyAtNewSocket(Option<(SocketAddr, Vec<u8>)>),
     Lifeline(LifelineEvent),
@@ -148,7 +148,7 @@ impl Driver {
     }
 
     async fn run_to_end(&mut self) {
-        let mut buffer = vec![0; udp::LONGEST];
+        let mut buffer = vec![0; udp::MAX_RECEIVE_BYTES];
         self.drain_outputs();
         loop {
             let wake = self.wait().await;
@@ -160,11 +160,11 @@ impl Driver {
             // A request that is handled now must see the datagrams that have arrived before it.
             self.publish();
             match wake {
-                Wake::Readable | Wake::Due | Wake::Asked(None) | Wake::ReplyAtNewSocket(None) => {}
+                Wake::Readable | Wake::Due | Wake::Probed(None) | Wake::ReplyAtNewSocket(None) => {}
                 Wake::ReplyAtNewSocket(Some((from, bytes))) => {
                     self.input(Input::Datagram { from, bytes: &bytes });
                 }
-                Wake::Asked(Some(answer)) => self.input(answer),
+                Wake::Probed(Some(answer)) => self.input(answer),
                 Wake::Lifeline(LifelineEvent::Ended { lifeline, was_open }) => {
                     self.input(Input::LifelineEnded { lifeline, was_open });
                 }
@@ -172,7 +172,7 @@ impl Driver {
                     let _ = answer.send(self.node.accept_lifeline(from, &bytes, self.clock.now()));
                     self.drain_outputs();
                 }
-                Wake::Request(Some(request)) => self.take_request(request),
+                Wake::Request(Some(request)) => self.handle_request(request),
                 Wake::Request(None) => return,
                 Wake::Seeds(contacts) => {
                     // The system clock may have been adjusted since the last look-up.
@@ -192,20 +192,21 @@ impl Driver {
             if self.state.stopped.is_some() {
                 return;
             }
-            if let Some((endpoints, all)) = self.guess.as_mut().and_then(Guess::changed) {
+            if let Some((endpoints, all)) = self.guess.as_mut().and_then(GuessedEndpoints::changed)
+            {
                 tracing::info!(%endpoints, "this host has other addresses now");
                 self.input(Input::Command(Command::SetAddresses { endpoints, all }));
             }
-            let has_news = !self.state.events.is_empty();
+            let has_events = !self.state.events.is_empty();
             self.publish();
-            debug_assert!(!has_news || self.snapshot_is_complete(), "events report each change");
-            self.check_silence();
+            debug_assert!(!has_events || self.snapshot_is_complete(), "events report each change");
+            self.check_seed_warnings();
         }
     }
 
     async fn wait(&mut self) -> Wake {
         let node_due = self.node.poll_timeout().map(|at| self.clock.to_tokio(at));
-        let warning_due = self.state.silence.due();
+        let warning_due = self.state.seed_warnings.due();
         let due = [node_due, warning_due].into_iter().flatten().min();
         let timer = async {
             match due {
@@ -218,10 +219,10 @@ impl Driver {
             () = timer => Wake::Due,
             request = self.requests.recv() => Wake::Request(request),
             Some(answer) = self.state.awaiting_refusal.join_next() => {
-                Wake::Asked(answer.ok().flatten())
+                Wake::Probed(answer.ok().flatten())
             }
-            Some(answer) = self.state.kernel_questions.join_next() => {
-                Wake::Asked(answer.ok().flatten())
+            Some(answer) = self.state.host_probes.join_next() => {
+                Wake::Probed(answer.ok().flatten())
             }
             Some(reply) = self.state.awaiting_reply.join_next() => {
                 Wake::ReplyAtNewSocket(reply.ok().flatten())
@@ -240,7 +241,7 @@ impl Driver {
     async fn read_arrived(&mut self, buffer: &mut [u8]) -> bool {
         let mut begun = std::time::Instant::now();
         for n in 0..MAX_DATAGRAMS {
-            let Received { from, len, each, .. } = match self.sockets.try_receive(buffer) {
+            let Received { from, len, segment_len, .. } = match self.sockets.try_receive(buffer) {
                 Ok(received) => received,
                 Err(error) => return error.kind() == ErrorKind::WouldBlock,
             };
@@ -250,7 +251,7 @@ impl Driver {
             }
             let mut rest = &buffer[..len];
             loop {
-                let (bytes, later) = rest.split_at(each.min(rest.len()));
+                let (bytes, later) = rest.split_at(segment_len.min(rest.len()));
                 #[cfg(feature = "metrics")]
                 self.state.metrics.received.count(bytes);
                 self.input(Input::Datagram { from, bytes });
@@ -260,7 +261,7 @@ impl Driver {
                 rest = later;
             }
             self.sockets.end_of_datagram();
-            if n % 16 == 15 && begun.elapsed() >= MAX_READING {
+            if n % 16 == 15 && begun.elapsed() >= MAX_READ_TIME {
                 tokio::task::yield_now().await;
                 begun = std::time::Instant::now();
             }
@@ -285,18 +286,18 @@ impl Driver {
         while let Some(output) = self.node.poll_output() {
             match output {
                 Output::Transmit { to, bytes, question } => self.transmit(to, bytes, question),
-                Output::AskAnew { to, bytes } => self.ask_anew(to, &bytes),
-                Output::AskKernel { member, question } => self.ask_kernel(member, question),
+                Output::AskAnew { to, bytes } => self.send_from_new_socket(to, &bytes),
+                Output::AskKernel { member, question } => self.probe_host(member, question),
                 Output::OpenLifeline { lifeline, to, bytes } => {
                     self.lifelines.open(lifeline, self.sockets.source_for(to), to, bytes);
                 }
                 Output::CloseLifeline(lifeline) => self.lifelines.close(lifeline),
-                Output::Event(event) => self.keep_event(event),
+                Output::Event(event) => self.queue_event(event),
                 Output::ResolveSeeds => self.state.lookup_wanted = true,
                 Output::Answered { addr, is_own: true } => self.seeds.set_own(addr),
                 Output::Answered { addr, is_own: false } => {
                     self.seeds.mark_answering(|contact| contact == addr);
-                    self.state.silence.seed_answered();
+                    self.state.seed_warnings.seed_answered();
                 }
                 Output::Connected { request, report } => {
                     // Publish first: the health must show a refusal when the caller gets the answer.
@@ -326,7 +327,7 @@ impl Driver {
                 Output::Received(received) => {
                     // Publish first: the snapshot must contain the sender when a reader gets the message.
                     self.publish();
-                    self.publisher.messages.0.hand_out(&received);
+                    self.publisher.messages.0.deliver(&received);
                 }
                 Output::Published { request, result } => {
                     if let Some(answer) = self.state.published.remove(&request) {
@@ -363,8 +364,8 @@ impl Driver {
         #[cfg(feature = "metrics")]
         self.state.metrics.sent.count(&bytes);
         if let Some(question) = question
-            && self.state.awaiting_refusal.len() < MAX_QUESTIONS
-            && let Ok(socket) = udp::ask(&bytes, self.sockets.source_for(to), to)
+            && self.state.awaiting_refusal.len() < MAX_PROBE_SOCKETS
+            && let Ok(socket) = udp::send_connected(&bytes, self.sockets.source_for(to), to)
         {
             self.state.awaiting_refusal.spawn(async move {
                 udp::is_refused(&socket).await.then_some(Input::Refused(question))
@@ -377,27 +378,27 @@ impl Driver {
     }
 
     /// Sends a datagram from a new socket, where its reply arrives.
-    fn ask_anew(&mut self, to: SocketAddr, bytes: &[u8]) {
-        if self.state.awaiting_reply.len() >= MAX_QUESTIONS {
+    fn send_from_new_socket(&mut self, to: SocketAddr, bytes: &[u8]) {
+        if self.state.awaiting_reply.len() >= MAX_PROBE_SOCKETS {
             return;
         }
-        let Ok(socket) = udp::ask(bytes, self.sockets.source_for(to), to) else { return };
+        let Ok(socket) = udp::send_connected(bytes, self.sockets.source_for(to), to) else {
+            return;
+        };
         self.state.awaiting_reply.spawn(async move {
-            let reply = udp::answer(socket).await?;
+            let reply = udp::receive_reply(socket).await?;
             Some((to, reply))
         });
     }
 
-    fn ask_kernel(&mut self, member: SocketAddr, question: Question) {
+    fn probe_host(&mut self, member: SocketAddr, question: Question) {
         // A blocked member must look like a dead host.
-        if self.state.blocked.contains(&member)
-            || self.state.kernel_questions.len() >= MAX_KERNEL_QUESTIONS
-        {
+        if self.state.blocked.contains(&member) || self.state.host_probes.len() >= MAX_HOST_PROBES {
             return;
         }
         let from = self.sockets.source_for(member);
-        self.state.kernel_questions.spawn(async move {
-            icmp::answers(from, member).await.then_some(Input::KernelAnswered(question))
+        self.state.host_probes.spawn(async move {
+            icmp::host_responds(from, member).await.then_some(Input::KernelAnswered(question))
         });
     }
 
@@ -427,10 +428,12 @@ impl Driver {
     }
 
     /// Logs a warning if the node has no members and no seed answers.
-    fn check_silence(&mut self) {
+    fn check_seed_warnings(&mut self) {
         let snapshot = self.snapshot();
         let is_alone = snapshot.live() == 1;
-        self.state.silence.check(is_alone, || self.seeds.addresses(&snapshot.local().endpoints));
+        self.state
+            .seed_warnings
+            .check(is_alone, || self.seeds.addresses(&snapshot.local().endpoints));
     }
 }
 

@@ -1,4 +1,4 @@
-//! What the task tells its handles: snapshots, events and messages.
+//! Publishes snapshots and events to the handles.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ pub(crate) struct Publisher {
 
 impl Driver {
     /// Keeps an event of the node until the next [`publish`](Self::publish).
-    pub(super) fn keep_event(&mut self, event: NodeEvent) {
+    pub(super) fn queue_event(&mut self, event: NodeEvent) {
         if let NodeEvent::Down(member) | NodeEvent::Left(member) = &event {
             self.clock.rtts.forget(member.session);
         }

@@ -1,4 +1,4 @@
-//! What handles ask of the task.
+//! The requests that handles send to the driver, and how the driver handles them.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 
 use super::Driver;
 use crate::driver::service_owners::GuardId;
-use crate::net::interfaces::{self, Guess};
+use crate::net::interfaces::{self, GuessedEndpoints};
 use crate::seed::Seeds;
 use crate::view::status::{KeyUse, Status};
 
@@ -62,7 +62,7 @@ pub(crate) enum Request {
 }
 
 impl Driver {
-    pub(super) fn take_request(&mut self, request: Request) {
+    pub(super) fn handle_request(&mut self, request: Request) {
         self.state.last_request += 1;
         let id = RequestId(self.state.last_request);
         let command = match request {
@@ -107,7 +107,7 @@ impl Driver {
             Request::Advertise(addrs) => {
                 let bound = self.sockets.local_addrs();
                 let (endpoints, is_guess) = interfaces::advertised(&bound, &addrs);
-                self.guess = is_guess.then(|| Guess::new(bound, endpoints));
+                self.guess = is_guess.then(|| GuessedEndpoints::new(bound, endpoints));
                 Command::SetAddresses { endpoints, all: interfaces::addresses() }
             }
             Request::Block(addrs) => {
@@ -178,7 +178,7 @@ impl Driver {
     /// and no seed answers. Otherwise 0.
     fn unanswered(&self) -> usize {
         let snapshot = self.snapshot();
-        if snapshot.live() > 1 || self.state.silence.seed_answers() {
+        if snapshot.live() > 1 || self.state.seed_warnings.seed_answers() {
             return 0;
         }
         self.seeds.addresses(&snapshot.local().endpoints).others.len()
@@ -199,9 +199,9 @@ mod tests {
         let (_handle, mut driver) = builder.open(Session::from_u64(1)).expect("it opens");
         assert!(driver.guess.is_some());
         let addr = "192.0.2.1:4747".parse().expect("an address");
-        driver.take_request(Request::Advertise(vec![addr]));
+        driver.handle_request(Request::Advertise(vec![addr]));
         assert!(driver.guess.is_none(), "a new address of the host would replace that of the user");
-        driver.take_request(Request::Advertise(Vec::new()));
+        driver.handle_request(Request::Advertise(Vec::new()));
         assert!(driver.guess.is_some());
     }
 }

@@ -18,7 +18,7 @@ impl GuardId {
 
 /// The services that have a guard.
 #[derive(Debug, Default)]
-pub(crate) struct Owners {
+pub(crate) struct ServiceOwners {
     by_service: BTreeMap<String, GuardId>,
     /// The changes of ownership to apply when the pending edits succeed.
     pending: BTreeMap<RequestId, Change>,
@@ -26,12 +26,12 @@ pub(crate) struct Owners {
 
 #[derive(Debug)]
 enum Change {
-    Belongs(String, GuardId),
-    AreFree(Vec<String>),
-    AllAreFree,
+    Claim(String, GuardId),
+    Release(Vec<String>),
+    ReleaseAll,
 }
 
-impl Owners {
+impl ServiceOwners {
     /// Returns the name of the service that `edit` changes, if `guard` no longer owns it.
     pub(crate) fn lost<'a>(&self, edit: &'a RecordEdit, guard: Option<GuardId>) -> Option<&'a str> {
         let (RecordEdit::SetStatus { name, .. } | RecordEdit::Deregister(name)) = edit else {
@@ -44,9 +44,9 @@ impl Owners {
     pub(crate) fn begins(&mut self, request: RequestId, edit: &RecordEdit, guard: Option<GuardId>) {
         let change = match (edit, guard) {
             (RecordEdit::Register(service), Some(guard)) => {
-                Change::Belongs(service.name.clone(), guard)
+                Change::Claim(service.name.clone(), guard)
             }
-            (edit, _) => frees(edit),
+            (edit, _) => released_by(edit),
         };
         self.pending.insert(request, change);
     }
@@ -57,31 +57,31 @@ impl Owners {
             return;
         }
         match change {
-            Change::Belongs(name, guard) => _ = self.by_service.insert(name, guard),
-            Change::AreFree(names) => self.by_service.retain(|service, _| !names.contains(service)),
-            Change::AllAreFree => self.by_service.clear(),
+            Change::Claim(name, guard) => _ = self.by_service.insert(name, guard),
+            Change::Release(names) => self.by_service.retain(|service, _| !names.contains(service)),
+            Change::ReleaseAll => self.by_service.clear(),
         }
     }
 }
 
 /// Returns which services have no guard after this edit.
-fn frees(edit: &RecordEdit) -> Change {
+fn released_by(edit: &RecordEdit) -> Change {
     match edit {
         RecordEdit::Register(service) | RecordEdit::Put(service) => {
-            Change::AreFree(vec![service.name.clone()])
+            Change::Release(vec![service.name.clone()])
         }
-        RecordEdit::Deregister(name) => Change::AreFree(vec![name.clone()]),
-        RecordEdit::Replace(_) => Change::AllAreFree,
+        RecordEdit::Deregister(name) => Change::Release(vec![name.clone()]),
+        RecordEdit::Replace(_) => Change::ReleaseAll,
         RecordEdit::All(edits) => {
             let mut free = Vec::new();
             for edit in edits {
-                match frees(edit) {
-                    Change::AreFree(names) => free.extend(names),
-                    _ => return Change::AllAreFree,
+                match released_by(edit) {
+                    Change::Release(names) => free.extend(names),
+                    _ => return Change::ReleaseAll,
                 }
             }
-            Change::AreFree(free)
+            Change::Release(free)
         }
-        _ => Change::AreFree(Vec::new()),
+        _ => Change::Release(Vec::new()),
     }
 }

@@ -1,6 +1,6 @@
-//! Asks the kernel of a member's host, which answers even if all processes there are frozen.
+//! Probes the host of a member. Its kernel responds even if all processes there are frozen.
 //!
-//! It answers a datagram to a closed port with an ICMP "port unreachable". A router may say the same for a dead host, so only
+//! The kernel answers a datagram to a closed port with an ICMP "port unreachable". A router may say the same for a dead host, so only
 //! a message from the member's own address counts.
 
 use std::io;
@@ -13,12 +13,12 @@ use tokio::net::UdpSocket;
 use crate::net::udp::is_refused;
 
 /// Returns whether the host of a member answers within a second.
-pub(crate) async fn answers(from: IpAddr, member: SocketAddr) -> bool {
+pub(crate) async fn host_responds(from: IpAddr, member: SocketAddr) -> bool {
     // Other systems do not tell who has sent an ICMP message.
-    cfg!(target_os = "linux") && ask(from, member).await.unwrap_or(false)
+    cfg!(target_os = "linux") && probe(from, member).await.unwrap_or(false)
 }
 
-async fn ask(from: IpAddr, mut member: SocketAddr) -> io::Result<bool> {
+async fn probe(from: IpAddr, mut member: SocketAddr) -> io::Result<bool> {
     member.set_port(KERNEL_PORT);
     let socket = UdpSocket::bind(SocketAddr::new(from, 0)).await?;
     let state = UdpSocketState::new((&socket).into())?;
@@ -43,19 +43,21 @@ mod tests {
     #[tokio::test]
     async fn kernel_of_this_host_answers() {
         let any = Ipv4Addr::UNSPECIFIED.into();
-        assert!(answers(any, SocketAddr::from(([127, 0, 0, 1], 4747))).await);
-        assert!(answers([127, 0, 0, 1].into(), SocketAddr::from(([127, 0, 0, 2], 4747))).await);
+        assert!(host_responds(any, SocketAddr::from(([127, 0, 0, 1], 4747))).await);
+        assert!(
+            host_responds([127, 0, 0, 1].into(), SocketAddr::from(([127, 0, 0, 2], 4747))).await
+        );
         let any = Ipv6Addr::UNSPECIFIED.into();
-        assert!(answers(any, SocketAddr::from((Ipv6Addr::LOCALHOST, 4747))).await);
+        assert!(host_responds(any, SocketAddr::from((Ipv6Addr::LOCALHOST, 4747))).await);
     }
 
     #[tokio::test]
     async fn process_at_the_port_does_not_count() {
         let host = IpAddr::from([127, 0, 0, 46]);
         let process = UdpSocket::bind((host, KERNEL_PORT)).await.expect("nobody else has it");
-        let answers = tokio::spawn(answers(host, SocketAddr::new(host, 4747)));
-        let (_, asker) = process.recv_from(&mut [0]).await.expect("a question");
-        process.send_to(&[], asker).await.expect("it waits");
+        let answers = tokio::spawn(host_responds(host, SocketAddr::new(host, 4747)));
+        let (_, prober) = process.recv_from(&mut [0]).await.expect("a probe");
+        process.send_to(&[], prober).await.expect("it waits");
         assert!(!answers.await.expect("no panic"));
     }
 }

@@ -1,4 +1,4 @@
-//! The addresses of this host: those that a node names if it was not told any, and when they change.
+//! Reads the network interfaces of this host, and chooses the addresses that a node advertises.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::path::Path;
@@ -10,13 +10,13 @@ use crate::net::address_watch::AddressWatch;
 
 /// Guessed endpoints. They change when the host joins another network, or gets another address there.
 #[derive(Debug)]
-pub(crate) struct Guess {
+pub(crate) struct GuessedEndpoints {
     bound: Vec<SocketAddr>,
     last: Endpoints,
     changes: AddressWatch,
 }
 
-impl Guess {
+impl GuessedEndpoints {
     pub(crate) fn new(bound: Vec<SocketAddr>, endpoints: Endpoints) -> Self {
         Self { bound, last: endpoints, changes: AddressWatch::start() }
     }
@@ -39,7 +39,7 @@ impl Guess {
 
 /// Addresses reserved for documentation (RFC 5737, RFC 3849). Connecting a UDP socket to one sends
 /// nothing, but makes the kernel choose the source address.
-const ELSEWHERE: [IpAddr; 2] = [
+const ROUTE_PROBE_ADDRESSES: [IpAddr; 2] = [
     IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)),
     IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1)),
 ];
@@ -80,14 +80,14 @@ fn guess(bound: &[SocketAddr]) -> (Endpoints, bool) {
         // The address towards the default route is only the first guess: peers may see this host at another one.
         let all = addresses();
         let mut candidates = Vec::new();
-        for elsewhere in ELSEWHERE {
-            if let Some(ip) = source_towards(elsewhere) {
-                candidates.extend(lasting(ip, &all));
+        for destination in ROUTE_PROBE_ADDRESSES {
+            if let Some(ip) = source_towards(destination) {
+                candidates.extend(stable_address(ip, &all));
             }
         }
         candidates.extend(all);
         for ip in candidates {
-            if is_for_others(&ip) && (takes_both || ip.is_ipv4() == addr.is_ipv4()) {
+            if is_routable(&ip) && (takes_both || ip.is_ipv4() == addr.is_ipv4()) {
                 endpoints.add(SocketAddr::new(ip, addr.port()));
             }
         }
@@ -107,7 +107,7 @@ fn guess(bound: &[SocketAddr]) -> (Endpoints, bool) {
 }
 
 /// Returns whether other hosts may reach this one at an address.
-fn is_for_others(ip: &IpAddr) -> bool {
+fn is_routable(ip: &IpAddr) -> bool {
     let is_link_local = match ip {
         IpAddr::V4(ip) => ip.is_link_local(),
         IpAddr::V6(ip) => ip.is_unicast_link_local(),
@@ -127,14 +127,15 @@ pub(crate) fn addresses() -> Vec<IpAddr> {
         if is_floating(interface, &interfaces) {
             continue;
         }
-        let about = Path::new("/sys/class/net").join(&interface.name);
+        let sysfs = Path::new("/sys/class/net").join(&interface.name);
         // One that is switched off may hold addresses of others, such as those of services of Kubernetes.
-        if is_for_others(&ip) && !temporary.contains(&ip) && !is_off(&about) {
-            found.push((is_for_containers(&about), ip));
+        if is_routable(&ip) && !temporary.contains(&ip) && !is_off(&sysfs) {
+            found.push((is_container_bridge(&sysfs), ip));
         }
     }
     found.sort();
-    let towards_default: Vec<IpAddr> = ELSEWHERE.into_iter().filter_map(source_towards).collect();
+    let towards_default: Vec<IpAddr> =
+        ROUTE_PROBE_ADDRESSES.into_iter().filter_map(source_towards).collect();
     let mut addresses = Vec::new();
     for &(is_bridge, ip) in &found {
         let has_ordinary_address = found.iter().any(|(other_is_bridge, other_ip)| {
@@ -167,10 +168,10 @@ fn is_floating(interface: &Interface, all: &[Interface]) -> bool {
 }
 
 /// Returns whether an interface is a bridge without a port that leads out of this host.
-fn is_for_containers(about: &Path) -> bool {
-    let Ok(ports) = std::fs::read_dir(about.join("brif")) else { return false };
+fn is_container_bridge(sysfs: &Path) -> bool {
+    let Ok(ports) = std::fs::read_dir(sysfs.join("brif")) else { return false };
     for port in ports.flatten() {
-        let port = about.with_file_name(port.file_name());
+        let port = sysfs.with_file_name(port.file_name());
         let Ok(parts) = std::fs::read_dir(port) else { continue };
         for part in parts.flatten() {
             let name = part.file_name();
@@ -184,16 +185,16 @@ fn is_for_containers(about: &Path) -> bool {
 }
 
 /// Returns whether an interface is switched off. One without a carrier is not: it may get it again at any moment.
-fn is_off(about: &Path) -> bool {
+fn is_off(sysfs: &Path) -> bool {
     /// As in `linux/if.h`.
     const IFF_UP: u32 = 1;
-    let text = std::fs::read_to_string(about.join("flags")).unwrap_or_default();
+    let text = std::fs::read_to_string(sysfs.join("flags")).unwrap_or_default();
     let flags = u32::from_str_radix(text.trim().trim_start_matches("0x"), 16);
     flags.is_ok_and(|flags| flags & IFF_UP == 0)
 }
 
 /// Returns `ip` if it is one of the addresses of this host that last, or else another one of its network.
-fn lasting(ip: IpAddr, all: &[IpAddr]) -> Option<IpAddr> {
+fn stable_address(ip: IpAddr, all: &[IpAddr]) -> Option<IpAddr> {
     let IpAddr::V6(v6) = ip else { return Some(ip) };
     if all.is_empty() || all.contains(&ip) {
         return Some(ip);
@@ -211,7 +212,7 @@ fn lasting(ip: IpAddr, all: &[IpAddr]) -> Option<IpAddr> {
 /// Returns the IPv6 addresses that the kernel of this host changes from time to time, or may not use.
 fn temporary_addresses() -> Vec<IpAddr> {
     /// Temporary, deprecated, tentative or duplicate, as in `linux/if_addr.h`.
-    const NOT_LASTING: u8 = 0x01 | 0x20 | 0x40 | 0x08;
+    const UNSTABLE_FLAGS: u8 = 0x01 | 0x20 | 0x40 | 0x08;
     let mut found = Vec::new();
     let list = std::fs::read_to_string("/proc/net/if_inet6").unwrap_or_default();
     for line in list.lines() {
@@ -220,21 +221,21 @@ fn temporary_addresses() -> Vec<IpAddr> {
         let [ip, _, _, _, flags, _] = fields[..] else { continue };
         let Ok(ip) = u128::from_str_radix(ip, 16) else { continue };
         let Ok(flags) = u8::from_str_radix(flags, 16) else { continue };
-        if flags & NOT_LASTING != 0 {
+        if flags & UNSTABLE_FLAGS != 0 {
             found.push(IpAddr::V6(Ipv6Addr::from_bits(ip)));
         }
     }
     found
 }
 
-/// Returns the source address of datagrams from this host to `elsewhere`.
-fn source_towards(elsewhere: IpAddr) -> Option<IpAddr> {
-    let any: SocketAddr = match elsewhere {
+/// Returns the source address of datagrams from this host to `destination`.
+fn source_towards(destination: IpAddr) -> Option<IpAddr> {
+    let any: SocketAddr = match destination {
         IpAddr::V4(_) => (Ipv4Addr::UNSPECIFIED, 0).into(),
         IpAddr::V6(_) => (Ipv6Addr::UNSPECIFIED, 0).into(),
     };
     let socket = UdpSocket::bind(any).ok()?;
-    socket.connect((elsewhere, 9)).ok()?;
+    socket.connect((destination, 9)).ok()?;
     let ip = socket.local_addr().ok()?.ip();
     if ip.is_unspecified() { None } else { Some(ip) }
 }

@@ -21,10 +21,10 @@ use super::udp::Sockets;
 /// The limits of connections that others have opened, for each listening socket: in all, and from one IP address.
 /// Three are usual.
 const MAX_ACCEPTED: usize = 64;
-const MAX_FROM_ONE: usize = 16;
+const MAX_ACCEPTED_PER_IP: usize = 16;
 
 /// The limit of first bytes that wait for the node.
-const MAX_WAITING: usize = 16;
+const MAX_PENDING_FIRST_BYTES: usize = 16;
 
 /// How long another node may take to send its first bytes.
 const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(1);
@@ -67,7 +67,7 @@ impl Lifelines {
     /// Listens for connections at the addresses of the sockets, from the `allowed` networks or, if there are none, from
     /// all. An address that another program uses is left out.
     pub(crate) fn listen(sockets: &Sockets, allowed: &[IpNet]) -> Self {
-        let (sender, accepted) = mpsc::channel(MAX_WAITING);
+        let (sender, accepted) = mpsc::channel(MAX_PENDING_FIRST_BYTES);
         let mut listeners = JoinSet::new();
         for (addr, listener) in sockets.listeners() {
             match listener {
@@ -84,7 +84,7 @@ impl Lifelines {
 
     /// Neither listens nor connects.
     pub(crate) fn none() -> Self {
-        let (_, accepted) = mpsc::channel(MAX_WAITING);
+        let (_, accepted) = mpsc::channel(MAX_PENDING_FIRST_BYTES);
         Self {
             opened: JoinSet::new(),
             handles: BTreeMap::new(),
@@ -159,7 +159,7 @@ async fn accept(listener: TcpListener, allowed: Vec<IpNet>, node: mpsc::Sender<F
                     continue;
                 }
                 let from_one = sources.get(&source).copied().unwrap_or(0);
-                if kept.len() < MAX_ACCEPTED && from_one < MAX_FROM_ONE {
+                if kept.len() < MAX_ACCEPTED && from_one < MAX_ACCEPTED_PER_IP {
                     sources.insert(source, from_one + 1);
                     let node = node.clone();
                     kept.spawn(async move {
@@ -218,7 +218,7 @@ mod tests {
     async fn expect_only_last_refused(hosts: Vec<u8>) {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let addr = listener.local_addr().expect("it is bound");
-        let (node, _first_bytes) = mpsc::channel(MAX_WAITING);
+        let (node, _first_bytes) = mpsc::channel(MAX_PENDING_FIRST_BYTES);
         tokio::spawn(accept(listener, Vec::new(), node));
         // A paused clock stands still while a blocking task runs, so no timeout closes a connection.
         let client = tokio::task::spawn_blocking(move || {
@@ -249,7 +249,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let _stranger = connect_from(1, listener.local_addr().expect("it is bound"));
         let (stream, from) = listener.accept().await.expect("a connection");
-        let (node, _first_bytes) = mpsc::channel(MAX_WAITING);
+        let (node, _first_bytes) = mpsc::channel(MAX_PENDING_FIRST_BYTES);
         let accepted = Instant::now();
         keep(stream, from, node).await;
         assert_eq!(accepted.elapsed(), Duration::from_secs(1));

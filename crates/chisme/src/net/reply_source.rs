@@ -1,4 +1,4 @@
-//! Remembers at which address of this host each peer asks, so that answers leave from there.
+//! Chooses the source address of replies: the local address to which the peer has sent its datagrams.
 //!
 //! A host may have several addresses, and the system would choose the source of an answer by the route. A router with NAT
 //! drops such an answer, because it knows no flow from there.
@@ -12,12 +12,12 @@ const MAX_PEERS: usize = 4_096;
 
 /// How long an address counts after a peer has asked there. After half of it, the address is compared with the one that the
 /// system would choose by then.
-const KEEP: Duration = Duration::from_secs(60);
+const ENTRY_TTL: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
-pub(crate) struct Sources {
+pub(crate) struct ReplySources {
     /// The peer whose datagram is being handled, and the address of this host to which it was sent.
-    asking: Option<(SocketAddr, IpAddr)>,
+    current: Option<(SocketAddr, IpAddr)>,
     peers: BTreeMap<SocketAddr, Source>,
 }
 
@@ -30,10 +30,10 @@ struct Source {
     at: Instant,
 }
 
-impl Sources {
+impl ReplySources {
     /// A datagram has arrived. Only if the node answers it, its sender is remembered.
     pub(crate) const fn arrived(&mut self, from: SocketAddr, at: Option<IpAddr>) {
-        self.asking = match at {
+        self.current = match at {
             Some(at) => Some((from, at)),
             None => None,
         };
@@ -41,19 +41,19 @@ impl Sources {
 
     /// The datagram has been handled.
     pub(crate) const fn end_of_datagram(&mut self) {
-        self.asking = None;
+        self.current = None;
     }
 
     /// Returns the address from which a datagram has to leave. None: the system chooses it.
     pub(crate) fn towards(&mut self, to: SocketAddr) -> Option<IpAddr> {
         let now = Instant::now();
-        if let Some((from, asked)) = self.asking
+        if let Some((from, asked)) = self.current
             && from == to
         {
             self.learn(from, asked, now);
         }
         let known = self.peers.get(&to)?;
-        if now.duration_since(known.at) >= KEEP {
+        if now.duration_since(known.at) >= ENTRY_TTL {
             return None;
         }
         known.ip
@@ -63,14 +63,14 @@ impl Sources {
     fn learn(&mut self, peer: SocketAddr, asked: IpAddr, now: Instant) {
         if let Some(known) = self.peers.get(&peer)
             && known.asked == asked
-            && now.duration_since(known.at) < KEEP / 2
+            && now.duration_since(known.at) < ENTRY_TTL / 2
         {
             return;
         }
         if self.peers.len() >= MAX_PEERS {
             self.peers.clear();
         }
-        let ip = if usual(peer) == Some(asked) { None } else { Some(asked) };
+        let ip = if default_source(peer) == Some(asked) { None } else { Some(asked) };
         self.peers.insert(peer, Source { ip, asked, at: now });
     }
 
@@ -81,7 +81,7 @@ impl Sources {
 }
 
 /// Returns the address that the system would choose.
-fn usual(to: SocketAddr) -> Option<IpAddr> {
+fn default_source(to: SocketAddr) -> Option<IpAddr> {
     let any: SocketAddr = if to.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }.parse().ok()?;
     let socket = UdpSocket::bind(any).ok()?;
     socket.connect(to).ok()?;
@@ -96,7 +96,7 @@ mod tests {
     fn answer_leaves_from_the_address_that_was_asked() {
         let peer: SocketAddr = "127.0.0.1:9".parse().expect("valid");
         let ip = |text: &str| text.parse::<IpAddr>().expect("valid");
-        let mut sources = Sources::default();
+        let mut sources = ReplySources::default();
         assert_eq!(sources.towards(peer), None);
         sources.arrived(peer, Some(ip("127.0.0.1")));
         assert_eq!(sources.towards(peer), None, "the system chooses it anyway");

@@ -1,4 +1,4 @@
-//! The sockets of a node: one for both address families or one for each, with large buffers.
+//! The UDP sockets of a node: one for both address families or one for each, with large buffers.
 
 use std::io::{self, IoSliceMut};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -12,18 +12,18 @@ use tokio::io::Interest;
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::time::timeout;
 
-use super::reply_source::Sources;
+use super::reply_source::ReplySources;
 use super::tcp;
 
 /// The socket buffers hold a burst of datagrams until the task runs. The kernel may grant less.
 ///
-/// Linux keeps some 300 datagrams in this one. It must not hold many more: a process with little time would answer questions that are
+/// Linux keeps some 300 datagrams in this one. It must not hold many more: a process with little time would answer probes that are
 /// ten seconds old, and be called down. Among 1,000 agents on two processors, that went on for minutes with 1 MiB.
 const RECEIVE_BUFFER: usize = 128 << 10;
 const SEND_BUFFER: usize = 256 << 10;
 
 /// The size of the buffer for datagrams that the kernel has put together.
-pub(crate) const LONGEST: usize = 1 << 16;
+pub(crate) const MAX_RECEIVE_BYTES: usize = 1 << 16;
 
 /// The maximum number of errors of earlier datagrams that one call skips.
 const MAX_ERRORS: usize = 64;
@@ -37,7 +37,7 @@ pub(crate) struct Sockets {
     all: Vec<Socket>,
     /// Selects the socket to read first, so that a flood on one does not starve the other.
     turn: usize,
-    sources: Sources,
+    sources: ReplySources,
 }
 
 /// Datagrams of one sender, which the kernel may have put together.
@@ -46,7 +46,7 @@ pub(crate) struct Received {
     pub(crate) from: SocketAddr,
     pub(crate) len: usize,
     /// The length of each datagram. Only the last one may be shorter.
-    pub(crate) each: usize,
+    pub(crate) segment_len: usize,
     /// The address of this host to which they were sent, if it may have several.
     at: Option<IpAddr>,
 }
@@ -70,7 +70,7 @@ impl Sockets {
             let socket = Socket::bind(addr, dual_stack).map_err(|error| (addr, error))?;
             all.push(socket);
         }
-        Ok(Self { all, turn: 0, sources: Sources::default() })
+        Ok(Self { all, turn: 0, sources: ReplySources::default() })
     }
 
     /// Binds all addresses of this host, at the first of `ports` that is free.
@@ -172,7 +172,7 @@ impl Sockets {
 
 /// Sends a datagram from a socket that is connected to `to`, because only such a socket gets ICMP errors. A member
 /// answers to the endpoint that this node advertises, so its Ack arrives at the main socket.
-pub(crate) fn ask(bytes: &[u8], from: IpAddr, to: SocketAddr) -> io::Result<UdpSocket> {
+pub(crate) fn send_connected(bytes: &[u8], from: IpAddr, to: SocketAddr) -> io::Result<UdpSocket> {
     let socket = std::net::UdpSocket::bind(SocketAddr::new(from, 0))?;
     socket.set_nonblocking(true)?;
     allow_fragments(&socket);
@@ -201,7 +201,7 @@ pub(crate) async fn is_refused(socket: &UdpSocket) -> bool {
 }
 
 /// Waits for an answer to what was sent.
-pub(crate) async fn answer(socket: UdpSocket) -> Option<Vec<u8>> {
+pub(crate) async fn receive_reply(socket: UdpSocket) -> Option<Vec<u8>> {
     let mut buffer = vec![0; chisme_proto::MAX_DATAGRAM + 1];
     let len = timeout(REFUSAL_TIMEOUT, socket.recv(&mut buffer)).await.ok()?.ok()?;
     buffer.truncate(len);
@@ -259,7 +259,7 @@ impl Socket {
                     if self.local.ip().is_unspecified() {
                         at = dst_ip.map(|ip| ip.to_canonical());
                     }
-                    return Ok(Received { from, len, each: stride.max(1), at });
+                    return Ok(Received { from, len, segment_len: stride.max(1), at });
                 }
                 // The kernel reports an ICMP error of an earlier datagram: skip it.
                 Err(error) if is_about_a_peer(&error) => {}

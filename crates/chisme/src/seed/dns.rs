@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use hickory_resolver::proto::rr::{RData, RecordType};
 
-use super::lookup::{LOOKUP_LIMIT, Target};
-use super::name_servers::more_serious;
-use super::system_files::System;
+use super::lookup::{LOOKUP_TIMEOUT, Target};
+use super::name_servers::more_severe;
+use super::system_files::SystemFiles;
 use super::{ResolverSettings, SeedError};
 
 /// How long the look-up of one address family may continue after the other has returned addresses.
@@ -24,7 +24,7 @@ const MAX_TARGETS: usize = 128;
 /// The name servers and the hosts file.
 pub(super) struct Lookup {
     settings: ResolverSettings,
-    system: System,
+    system: SystemFiles,
 }
 
 impl std::fmt::Debug for Lookup {
@@ -36,7 +36,7 @@ impl std::fmt::Debug for Lookup {
 impl Lookup {
     /// Reads and sends nothing yet.
     pub(super) fn new(settings: ResolverSettings) -> Self {
-        Self { system: System::new(&settings.nameservers), settings }
+        Self { system: SystemFiles::new(&settings.nameservers), settings }
     }
 
     /// Returns the targets, sorted by priority and then by descending weight. RFC 2782 asks for a
@@ -67,14 +67,16 @@ impl Lookup {
     pub(super) async fn addresses(&self, host: &str) -> Result<Vec<IpAddr>, SeedError> {
         let mut listed = self.system.hosts_file(host);
         if listed.is_empty() {
-            return self.ask(host).await;
+            return self.query_addresses(host).await;
         }
         if !listed.iter().all(is_own) {
             return Ok(listed);
         }
         // If several containers have the name of their service as host name, the hosts file of each
         // lists only itself. DNS knows all of them.
-        if let Ok(Ok(found)) = tokio::time::timeout(HOSTS_FILE_GRACE, self.ask(host)).await {
+        if let Ok(Ok(found)) =
+            tokio::time::timeout(HOSTS_FILE_GRACE, self.query_addresses(host)).await
+        {
             listed.extend(found);
             listed.sort_unstable();
             listed.dedup();
@@ -83,7 +85,7 @@ impl Lookup {
     }
 
     /// Returns the addresses of a host in DNS.
-    async fn ask(&self, host: &str) -> Result<Vec<IpAddr>, SeedError> {
+    async fn query_addresses(&self, host: &str) -> Result<Vec<IpAddr>, SeedError> {
         both(self.family(host, RecordType::A), self.family(host, RecordType::AAAA)).await
     }
 
@@ -111,11 +113,11 @@ async fn both(
     let mut aaaa = std::pin::pin!(aaaa);
     let (first, second) = tokio::select! {
         v4 = &mut a => {
-            let grace = if v4.is_ok() { OTHER_FAMILY_GRACE } else { LOOKUP_LIMIT };
+            let grace = if v4.is_ok() { OTHER_FAMILY_GRACE } else { LOOKUP_TIMEOUT };
             (v4, tokio::time::timeout(grace, aaaa).await)
         }
         v6 = &mut aaaa => {
-            let grace = if v6.is_ok() { OTHER_FAMILY_GRACE } else { LOOKUP_LIMIT };
+            let grace = if v6.is_ok() { OTHER_FAMILY_GRACE } else { LOOKUP_TIMEOUT };
             (v6, tokio::time::timeout(grace, a).await)
         }
     };
@@ -127,7 +129,7 @@ async fn both(
             Ok(first)
         }
         (Ok(ips), Err(_)) | (Err(_), Ok(ips)) => Ok(ips),
-        (Err(one), Err(other)) => Err(more_serious(one, other)),
+        (Err(one), Err(other)) => Err(more_severe(one, other)),
     }
 }
 

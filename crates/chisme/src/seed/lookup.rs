@@ -10,11 +10,11 @@ use tokio::time::Instant;
 use super::SeedError;
 
 /// The maximum duration of one look-up, including all its queries.
-pub(super) const LOOKUP_LIMIT: Duration = Duration::from_secs(5);
+pub(super) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// When parallel look-ups end. Those that are not done by then count as timeouts. It is below
-/// [`LOOKUP_LIMIT`], so that the results of the others are not lost.
-pub(super) const GATHER_LIMIT: Duration = Duration::from_millis(4_700);
+/// [`LOOKUP_TIMEOUT`], so that the results of the others are not lost.
+pub(super) const GATHER_TIMEOUT: Duration = Duration::from_millis(4_700);
 
 /// How host names are resolved.
 #[derive(Clone, Debug, Default)]

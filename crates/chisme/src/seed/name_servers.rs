@@ -26,11 +26,11 @@ use super::SeedError;
 
 /// The maximum duration of a query, including all servers and the search list. The options
 /// `timeout` and `attempts` of resolv.conf are ignored: they could only end it earlier.
-const QUERY_LIMIT: Duration = Duration::from_secs(4);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// How long a server may be silent before the next one is asked too. Its answer still counts. If the seeds are found at a later
 /// name of the search list, the names before it have this time, too.
-const HEAD_START: Duration = Duration::from_millis(300);
+const NEXT_SERVER_DELAY: Duration = Duration::from_millis(300);
 
 /// The name servers in the order of their preference, and the search list.
 #[derive(Clone)]
@@ -115,7 +115,7 @@ impl NameServers {
         records: RecordType,
     ) -> Result<Vec<RData>, SeedError> {
         let names = self.names(host)?;
-        let until = Instant::now() + QUERY_LIMIT;
+        let until = Instant::now() + QUERY_TIMEOUT;
         let mut lookups = JoinSet::new();
         let mut errors = vec![None; self.servers.len()];
         let mut asked = 0;
@@ -128,7 +128,7 @@ impl NameServers {
             }
             let mut patience = until;
             if asked < self.servers.len() {
-                patience = until.min(Instant::now() + HEAD_START);
+                patience = until.min(Instant::now() + NEXT_SERVER_DELAY);
             }
             match tokio::time::timeout_at(patience, lookups.join_next()).await {
                 Ok(Some(Ok((_, Ok(found))))) => return Ok(found),
@@ -143,7 +143,7 @@ impl NameServers {
             }
         }
         let errors = errors.into_iter().map(|error| error.unwrap_or(SeedError::Timeout));
-        Err(errors.reduce(more_serious).unwrap_or(SeedError::Timeout))
+        Err(errors.reduce(more_severe).unwrap_or(SeedError::Timeout))
     }
 
     /// Returns the full names to look up for `host`, in the order of the C library.
@@ -206,7 +206,7 @@ impl Server {
         let sockets = Sockets { server: addr, tokio: TokioRuntimeProvider::default() };
         let mut builder = Resolver::builder_with_config(config, sockets);
         let options: &mut ResolverOpts = builder.options_mut();
-        options.timeout = QUERY_LIMIT;
+        options.timeout = QUERY_TIMEOUT;
         options.attempts = 1;
         options.cache_size = 0;
         options.use_hosts_file = ResolveHosts::Never;
@@ -219,7 +219,7 @@ impl Server {
         let mut answers = vec![None; names.len()];
         let mut next = names.into_iter().enumerate();
         let mut lookups = JoinSet::new();
-        let mut end = Instant::now() + QUERY_LIMIT;
+        let mut end = Instant::now() + QUERY_TIMEOUT;
         loop {
             if let Some((place, name)) = next.next() {
                 let server = self.clone();
@@ -228,12 +228,12 @@ impl Server {
             let mut wait_until = end;
             if next.len() > 0 {
                 // Then it is the turn of the next name.
-                wait_until = end.min(Instant::now() + HEAD_START);
+                wait_until = end.min(Instant::now() + NEXT_SERVER_DELAY);
             }
             match tokio::time::timeout_at(wait_until, lookups.join_next()).await {
                 Ok(Some(Ok((place, answer)))) => {
                     if answer.is_ok() {
-                        end = end.min(Instant::now() + HEAD_START);
+                        end = end.min(Instant::now() + NEXT_SERVER_DELAY);
                     }
                     answers[place] = Some(answer);
                 }
@@ -256,7 +256,7 @@ impl Server {
             match answer {
                 // A name before this one has no answer.
                 Ok(found) => return Ok(found),
-                Err(error) => worst = Some(worst.map_or(error.clone(), |w| more_serious(w, error))),
+                Err(error) => worst = Some(worst.map_or(error.clone(), |w| more_severe(w, error))),
             }
         }
         Err(worst.unwrap_or(SeedError::Timeout))
@@ -300,11 +300,11 @@ impl Server {
 
 /// Returns the more serious of two errors. An error of the server is more serious than a missing
 /// record, because the record may exist.
-pub(super) fn more_serious(one: SeedError, other: SeedError) -> SeedError {
-    if gravity(&one) >= gravity(&other) { one } else { other }
+pub(super) fn more_severe(one: SeedError, other: SeedError) -> SeedError {
+    if severity(&one) >= severity(&other) { one } else { other }
 }
 
-const fn gravity(error: &SeedError) -> u8 {
+const fn severity(error: &SeedError) -> u8 {
     match error {
         SeedError::NoSuchName => 0,
         SeedError::NoData => 1,

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::dns::Lookup;
 #[cfg(not(feature = "dns"))]
 use super::getaddrinfo::Lookup;
-use super::lookup::{GATHER_LIMIT, LOOKUP_LIMIT, ResolverSettings, gather};
+use super::lookup::{GATHER_TIMEOUT, LOOKUP_TIMEOUT, ResolverSettings, gather};
 use super::syntax::SeedKind;
 use super::{Seed, SeedError};
 
@@ -34,8 +34,9 @@ impl Resolver {
     /// of the server and a timeout.
     pub async fn contacts(&self, seed: &Seed) -> Result<Vec<Contact>, SeedError> {
         let lookup = self.look_up(seed);
-        let mut found =
-            tokio::time::timeout(LOOKUP_LIMIT, lookup).await.unwrap_or(Err(SeedError::Timeout))?;
+        let mut found = tokio::time::timeout(LOOKUP_TIMEOUT, lookup)
+            .await
+            .unwrap_or(Err(SeedError::Timeout))?;
         found.truncate(MAX_SEEDS);
         Ok(found)
     }
@@ -73,7 +74,7 @@ impl Resolver {
     /// Returns the addresses of all targets of an SRV name, with the port of each target. A target
     /// that cannot be resolved is skipped.
     async fn service(&self, name: &str) -> Result<Vec<Contact>, SeedError> {
-        let until = Instant::now() + GATHER_LIMIT;
+        let until = Instant::now() + GATHER_TIMEOUT;
         let mut lookups = JoinSet::new();
         for (n, target) in self.0.targets(name).await?.into_iter().enumerate() {
             let resolver = self.clone();

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::lookup::{GATHER_LIMIT, LOOKUP_LIMIT, gather};
+use super::lookup::{GATHER_TIMEOUT, LOOKUP_TIMEOUT, gather};
 use super::{ParseSeedError, Resolver, Seed, SeedError};
 
 /// The future that [`SeedSource::contacts`] returns. It is boxed so that a node can hold sources of
@@ -108,7 +108,7 @@ pub struct FileSeeds {
 }
 
 /// The maximum size of a seed file in bytes.
-const MAX_FILE: u64 = 64 << 10;
+const MAX_FILE_BYTES: u64 = 64 << 10;
 
 impl FileSeeds {
     /// Returns a source that reads `path` and resolves its lines with `resolver`.
@@ -122,8 +122,8 @@ impl FileSeeds {
         if !metadata.is_file() {
             return Err(self.error("not a regular file"));
         }
-        if metadata.len() > MAX_FILE {
-            return Err(self.error(format_args!("longer than {MAX_FILE} bytes")));
+        if metadata.len() > MAX_FILE_BYTES {
+            return Err(self.error(format_args!("longer than {MAX_FILE_BYTES} bytes")));
         }
         let text = std::fs::read_to_string(&self.path).map_err(|error| self.error(error))?;
         let mut seeds = Vec::new();
@@ -156,14 +156,14 @@ impl SeedSource for FileSeeds {
 
     fn contacts(&self) -> SeedFuture<'_> {
         Box::pin(async {
-            let until = Instant::now() + GATHER_LIMIT;
+            let until = Instant::now() + GATHER_TIMEOUT;
             let mut lookups = JoinSet::new();
             for seed in self.read()? {
                 let resolver = self.resolver.clone();
                 lookups.spawn(async move { resolver.contacts(&seed).await });
             }
             let lines = gather(lookups, until).await?;
-            Ok(take_turns(lines.iter().map(Vec::as_slice).collect()))
+            Ok(interleave(lines.iter().map(Vec::as_slice).collect()))
         })
     }
 }
@@ -171,7 +171,7 @@ impl SeedSource for FileSeeds {
 /// Merges the lists: the first contact of each, then the second of each, and so on. Thus a name
 /// with hundreds of dead addresses does not displace the others. The shortest lists come first,
 /// because a seed with a single address is the most likely to be right.
-fn take_turns(mut lists: Vec<&[Contact]>) -> Vec<Contact> {
+fn interleave(mut lists: Vec<&[Contact]>) -> Vec<Contact> {
     lists.sort_by_key(|contacts| contacts.len());
     let longest = lists.last().map_or(0, |contacts| contacts.len());
     let mut taken: Vec<Contact> = Vec::new();
@@ -274,7 +274,7 @@ impl Seeds {
         for source in &self.sources {
             let source = Arc::clone(source);
             let task = lookups.spawn(async move {
-                let asked = tokio::time::timeout(LOOKUP_LIMIT, source.contacts());
+                let asked = tokio::time::timeout(LOOKUP_TIMEOUT, source.contacts());
                 asked.await.unwrap_or(Err(SeedError::Timeout))
             });
             tasks.push(task.id());
@@ -294,7 +294,7 @@ impl Seeds {
     /// Returns the contacts in use of all sources.
     fn known(&self) -> Vec<Contact> {
         let answers = self.answers.lock().unwrap_or_else(PoisonError::into_inner);
-        take_turns(answers.iter().map(|answer| &*answer.good).collect())
+        interleave(answers.iter().map(|answer| &*answer.good).collect())
     }
 
     fn note(&self, n: usize, result: Result<Vec<Contact>, SeedError>) {

@@ -1,4 +1,4 @@
-//! The hosts file and the name servers of the system. Both are read again when their file changes.
+//! Reads `/etc/hosts` and `/etc/resolv.conf`, and reads them again when they change.
 //!
 //! `dns` decides which of them to use.
 
@@ -18,7 +18,7 @@ const HOSTS_FILE: &str = "/etc/hosts";
 const RESOLVER_FILE: &str = "/etc/resolv.conf";
 
 /// The name servers and the hosts file.
-pub(super) struct System {
+pub(super) struct SystemFiles {
     chosen: Vec<SocketAddr>,
     hosts_path: PathBuf,
     name_servers: Mutex<Option<Cached<NameServers>>>,
@@ -31,7 +31,7 @@ struct Cached<T> {
     modified: Option<SystemTime>,
 }
 
-impl System {
+impl SystemFiles {
     /// Uses `nameservers`, or those of the system if the list is empty. Reads nothing yet.
     pub(super) fn new(nameservers: &[SocketAddr]) -> Self {
         Self {
@@ -154,7 +154,7 @@ mod tests {
     #[test]
     fn hosts_file_gives_both_families_and_reloads() {
         let file = Scratch::new("hosts");
-        let system = System { hosts_path: file.0.clone(), ..System::new(&[]) };
+        let system = SystemFiles { hosts_path: file.0.clone(), ..SystemFiles::new(&[]) };
         let ips = |host: &str| {
             system.hosts_file(host).iter().map(ToString::to_string).collect::<Vec<_>>()
         };

@@ -13,24 +13,25 @@ use tokio::time::{Instant, timeout};
 
 use crate::seed::SeedAddresses;
 
-/// The time until the first warning, and between later warnings.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// The time until the first warning.
+const FIRST_WARNING_DELAY: Duration = Duration::from_secs(10);
 /// The time until the first warning if the seeds have only addresses of this node. It may be the
 /// first of several nodes that start.
-const PATIENCE_ALONE: Duration = Duration::from_secs(30);
-const REPEAT: Duration = Duration::from_secs(600);
+const FIRST_WARNING_DELAY_ALONE: Duration = Duration::from_secs(30);
+/// The time between later warnings.
+const WARNING_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The limit of silent seeds that are tried by TCP, and the time for each.
-const TRIED_BY_TCP: usize = 4;
-const TCP_PATIENCE: Duration = Duration::from_secs(1);
+const MAX_TCP_ATTEMPTS: usize = 4;
+const TCP_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long a seed counts as answering after an answer. A node without members dials its seeds at
 /// least every 15 s.
-const ANSWER_COUNTS: Duration = Duration::from_secs(40);
+const ANSWER_TTL: Duration = Duration::from_secs(40);
 
 /// Tracks when a seed last answered.
 #[derive(Debug, Default)]
-pub(crate) struct Silence {
+pub(crate) struct SeedWarnings {
     /// The time of the next warning. None while the node has members or no seed addresses.
     due: Option<Instant>,
     /// The same for the warning that the seeds have only addresses of this node.
@@ -41,7 +42,7 @@ pub(crate) struct Silence {
     reporter: JoinSet<()>,
 }
 
-impl Silence {
+impl SeedWarnings {
     /// Returns when to call [`check`](Self::check) again at the latest.
     pub(crate) fn due(&self) -> Option<Instant> {
         self.due.or(self.own_due)
@@ -52,12 +53,12 @@ impl Silence {
     pub(crate) fn seed_answered(&mut self) {
         let now = Instant::now();
         self.answered = Some(now);
-        self.due = self.due.map(|due| due.max(now + ANSWER_COUNTS));
+        self.due = self.due.map(|due| due.max(now + ANSWER_TTL));
     }
 
     /// Returns whether a seed has answered recently.
     pub(crate) fn seed_answers(&self) -> bool {
-        self.answered.is_some_and(|at| at.elapsed() < ANSWER_COUNTS)
+        self.answered.is_some_and(|at| at.elapsed() < ANSWER_TTL)
     }
 
     /// Logs the warning if it is due. `addresses` returns the addresses of the seeds.
@@ -78,12 +79,12 @@ impl Silence {
             return;
         }
         if self.due.is_none() {
-            self.due = Some(now + PATIENCE);
+            self.due = Some(now + FIRST_WARNING_DELAY);
             return;
         }
         self.reporter = JoinSet::new();
         self.reporter.spawn(report(others));
-        self.due = Some(now + REPEAT);
+        self.due = Some(now + WARNING_INTERVAL);
     }
 
     /// Logs the warning for seeds that have only addresses of this node, `own`.
@@ -92,7 +93,7 @@ impl Silence {
             return;
         }
         let now = Instant::now();
-        let due = *self.own_due.get_or_insert(now + PATIENCE_ALONE);
+        let due = *self.own_due.get_or_insert(now + FIRST_WARNING_DELAY_ALONE);
         if now < due {
             return;
         }
@@ -101,15 +102,15 @@ impl Silence {
             "the seeds have only addresses of this node: no other node runs yet, or DNS and \
              /etc/hosts do not list it"
         );
-        self.own_due = Some(now + REPEAT);
+        self.own_due = Some(now + WARNING_INTERVAL);
     }
 }
 
 /// Logs that these seeds do not answer. If one of them accepts TCP, a node runs there.
 async fn report(seeds: Vec<SocketAddr>) {
     let addresses = seeds.len();
-    for seed in seeds.iter().take(TRIED_BY_TCP) {
-        let connected = timeout(TCP_PATIENCE, TcpStream::connect(seed)).await;
+    for seed in seeds.iter().take(MAX_TCP_ATTEMPTS) {
+        let connected = timeout(TCP_CONNECT_TIMEOUT, TcpStream::connect(seed)).await;
         if matches!(connected, Ok(Ok(_))) {
             tracing::warn!(
                 target: "chisme::seed", addresses, %seed,
@@ -136,39 +137,43 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn lone_node_warns_after_ten_seconds() {
-        let mut silence = Silence::default();
-        silence.check(true, SeedAddresses::default);
-        assert_eq!(silence.due(), None, "there are no seed addresses");
-        silence.check(true, others);
-        assert_eq!(silence.due(), Some(Instant::now() + PATIENCE));
-        tokio::time::advance(PATIENCE).await;
-        silence.check(true, others);
-        assert_eq!(silence.due(), Some(Instant::now() + REPEAT));
-        silence.check(false, others);
-        assert_eq!(silence.due(), None, "the node has a member");
+        let mut warnings = SeedWarnings::default();
+        warnings.check(true, SeedAddresses::default);
+        assert_eq!(warnings.due(), None, "there are no seed addresses");
+        warnings.check(true, others);
+        assert_eq!(warnings.due(), Some(Instant::now() + FIRST_WARNING_DELAY));
+        tokio::time::advance(FIRST_WARNING_DELAY).await;
+        warnings.check(true, others);
+        assert_eq!(warnings.due(), Some(Instant::now() + WARNING_INTERVAL));
+        warnings.check(false, others);
+        assert_eq!(warnings.due(), None, "the node has a member");
     }
 
     #[tokio::test(start_paused = true)]
     async fn answer_of_a_seed_postpones_the_warning() {
-        let mut silence = Silence::default();
-        silence.check(true, others);
-        silence.seed_answered();
-        assert!(silence.seed_answers());
-        assert_eq!(silence.due(), Some(Instant::now() + ANSWER_COUNTS));
-        tokio::time::advance(ANSWER_COUNTS).await;
-        assert!(!silence.seed_answers());
+        let mut warnings = SeedWarnings::default();
+        warnings.check(true, others);
+        warnings.seed_answered();
+        assert!(warnings.seed_answers());
+        assert_eq!(warnings.due(), Some(Instant::now() + ANSWER_TTL));
+        tokio::time::advance(ANSWER_TTL).await;
+        assert!(!warnings.seed_answers());
     }
 
     #[tokio::test(start_paused = true)]
     async fn seeds_with_only_own_addresses_are_reported() {
         let own = || SeedAddresses { others: Vec::new(), own: vec![([10, 0, 0, 1], 4747).into()] };
-        let mut silence = Silence::default();
-        silence.check(true, own);
-        assert_eq!(silence.due(), Some(Instant::now() + PATIENCE_ALONE));
-        tokio::time::advance(PATIENCE_ALONE).await;
-        silence.check(true, own);
-        assert_eq!(silence.due(), Some(Instant::now() + REPEAT));
-        silence.check(true, others);
-        assert_eq!(silence.due(), Some(Instant::now() + PATIENCE), "another node appeared");
+        let mut warnings = SeedWarnings::default();
+        warnings.check(true, own);
+        assert_eq!(warnings.due(), Some(Instant::now() + FIRST_WARNING_DELAY_ALONE));
+        tokio::time::advance(FIRST_WARNING_DELAY_ALONE).await;
+        warnings.check(true, own);
+        assert_eq!(warnings.due(), Some(Instant::now() + WARNING_INTERVAL));
+        warnings.check(true, others);
+        assert_eq!(
+            warnings.due(),
+            Some(Instant::now() + FIRST_WARNING_DELAY),
+            "another node appeared"
+        );
     }
 }

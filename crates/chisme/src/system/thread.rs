@@ -39,13 +39,13 @@ where
     W: FnOnce() -> T + Send + 'static,
     T: Send + 'static,
 {
-    let (tell, result) = oneshot::channel();
+    let (sender, result) = oneshot::channel();
     let shared = Arc::new(Mutex::new(Some(work)));
     let theirs = Arc::clone(&shared);
     let spawned = std::thread::Builder::new().spawn(move || {
         if let Some(work) = take(&theirs) {
             // The caller may have dropped its future.
-            _ = tell.send(work());
+            _ = sender.send(work());
         }
     });
     if spawned.is_err()

@@ -11,7 +11,7 @@ use metrics::{counter, describe_counter, describe_gauge, describe_histogram, gau
 
 use crate::{Event, Health, Snapshot};
 
-const PERIOD: Duration = Duration::from_secs(1);
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(crate) struct Metrics {
@@ -53,7 +53,7 @@ impl Metrics {
         if self.last.is_none() {
             describe();
         }
-        let is_due = self.last.is_none_or(|last| last.elapsed() >= PERIOD);
+        let is_due = self.last.is_none_or(|last| last.elapsed() >= REPORT_INTERVAL);
         if is_due {
             self.last = Some(Instant::now());
         }

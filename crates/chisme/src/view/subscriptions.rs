@@ -7,7 +7,7 @@ use chisme_proto::{Message, MessageKind, NodeName, Received};
 use tokio::sync::Notify;
 
 /// The maximum number of messages that wait for a reader. After that, it gets one `Missed` for each sender.
-const MAX_WAITING: usize = 1_024;
+const QUEUE_CAPACITY: usize = 1_024;
 
 /// All readers of a node.
 #[derive(Debug, Default)]
@@ -54,7 +54,7 @@ impl Subscriptions {
     }
 
     /// Gives a message to the readers of its topic. If some are missing, their topics are unknown, so all readers hear of it.
-    pub(crate) fn hand_out(&self, received: &Received) {
+    pub(crate) fn deliver(&self, received: &Received) {
         let mut state = lock(&self.0);
         let mut topic = None;
         if let Received::Message(message) = received {
@@ -116,7 +116,7 @@ impl Reader {
 impl Queue {
     fn add(&mut self, received: &Received) {
         let from = received.from();
-        let is_full = self.waiting.len() >= MAX_WAITING || self.missed.contains(from);
+        let is_full = self.waiting.len() >= QUEUE_CAPACITY || self.missed.contains(from);
         if !is_full {
             self.waiting.push_back(received.clone());
             return;
@@ -166,17 +166,17 @@ mod tests {
     async fn slow_reader_misses_once_for_each_sender() {
         let subscriptions = Subscriptions::default();
         let reader = subscriptions.subscribe(Some("cache"));
-        for _ in 0..MAX_WAITING {
-            subscriptions.hand_out(&missed("a@h"));
+        for _ in 0..QUEUE_CAPACITY {
+            subscriptions.deliver(&missed("a@h"));
         }
         for from in ["b@h", "c@h", "b@h", "c@h"] {
-            subscriptions.hand_out(&missed(from));
+            subscriptions.deliver(&missed(from));
         }
-        for _ in 0..MAX_WAITING {
+        for _ in 0..QUEUE_CAPACITY {
             assert_eq!(reader.next().await, Some(missed("a@h")));
         }
         assert_eq!(reader.next().await, Some(missed("b@h")));
-        subscriptions.hand_out(&missed("b@h"));
+        subscriptions.deliver(&missed("b@h"));
         assert_eq!(reader.next().await, Some(missed("c@h")));
         assert_eq!(reader.next().await, Some(missed("b@h")));
         subscriptions.end();

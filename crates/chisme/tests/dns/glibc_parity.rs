@@ -99,7 +99,7 @@ fn seeds_are_found_whenever_getent_finds_them() {
         eprintln!("SKIPPED: this test needs root and dnsmasq");
         return;
     }
-    let status = Command::new("unshare")
+    let output = Command::new("unshare")
         .args(["--net", "--mount", "--pid", "--fork", "--kill-child"])
         .arg(program)
         .args([
@@ -108,8 +108,12 @@ fn seeds_are_found_whenever_getent_finds_them() {
             "--nocapture",
         ])
         .env(INSIDE, "1")
-        .status();
-    assert!(status.expect("started").success());
+        .stderr(Stdio::inherit())
+        .output()
+        .expect("started");
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    // A name that matches no test also ends with success.
+    assert!(output.status.success() && stdout.contains(" 1 passed"), "{stdout}");
 }
 
 fn compare_all() {
