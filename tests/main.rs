@@ -6,34 +6,17 @@
 
 mod harness;
 
-mod addresses;
-mod api;
-mod bad_input;
-mod chaos_checkers;
-mod clocks;
-mod containers;
-mod control_socket;
-mod cookies;
-mod demo;
+mod agent;
+mod cli;
+mod cluster;
 mod discovery;
-mod dns;
-mod dns_faults;
-mod examples;
-mod failure;
-mod form;
-mod guide;
-mod hostile_clients;
-mod idle;
+mod docs;
 mod interop;
-mod keys;
-mod messages;
-mod names;
 mod networks;
-mod operations;
-mod partition;
-mod readers;
-mod records;
-mod runtime_dir;
+mod packaging;
 mod security;
-mod services;
-mod settings;
+
+/// The rest of this folder is a program of its own, in Python.
+mod chaos {
+    mod checkers;
+}

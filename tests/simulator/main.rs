@@ -16,7 +16,7 @@ mod harness {
 }
 
 mod commands;
-mod play;
+mod playground;
 
 /// Returns the path of the program under test. It uses all processors, so this waits for the turn of the test.
 fn chisme_sim() -> &'static str {

@@ -7,10 +7,10 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
+use super::idle_wakeups::main_thread_sleeps;
 use crate::harness::cli::CHISME;
 use crate::harness::run::clean;
 use crate::harness::{Agent, Program, Run, Spec, needs, until};
-use crate::idle::main_thread_sleeps;
 
 const NOBODY: u32 = 65_534;
 

@@ -1,0 +1,3 @@
+//! The examples and requests that the documentation shows.
+
+mod examples;

@@ -1,0 +1,4 @@
+//! The files in `crates/chisme-cli/packaging`: packages, containers and Kubernetes manifests.
+
+mod containers;
+mod packages;
