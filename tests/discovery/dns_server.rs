@@ -160,7 +160,7 @@ fn haproxy_follows_a_service() {
     until("only the other one gets requests", || (0..8).all(|_| call() == Some(3)));
 }
 
-/// `measure/dns.py` measures how soon.
+/// `tests/bench/dns.py` measures how soon.
 #[test]
 fn instances_that_have_ended_are_not_in_answers() {
     let mut place = Place::start(8600);

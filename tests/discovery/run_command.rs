@@ -260,7 +260,10 @@ fn end_of_a_pod_refuses_no_request() {
     let drain = hook(&pod["initContainers"][0])["exec"]["command"].clone();
     assert_eq!(drain, json!(["/chisme", "services", "drain", "billing", "--until-restart"]));
     let pause = hook(&pod["containers"][0])["sleep"]["seconds"].as_u64().expect("a time");
-    assert!(pause >= 1, "`measure/records.sh` allows a second for a change to reach all members");
+    assert!(
+        pause >= 1,
+        "`tests/bench/records.sh` allows a second for a change to reach all members"
+    );
 
     let place = Place::new();
     let config = place.path().join("agent.toml");

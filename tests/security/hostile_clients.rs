@@ -1,6 +1,6 @@
 //! Clients of `--http` and `--dns` that have no cookie and no write access cannot harm the agent or its other clients.
 //!
-//! `tests/measure/readers.py` measures how long requests take under the same attacks.
+//! `tests/bench/readers.py` measures how long requests take under the same attacks.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};

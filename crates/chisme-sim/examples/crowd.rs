@@ -4,7 +4,7 @@
 //! Usage: `crowd NODES SECONDS`. The nodes rest until standard input has a line, or ends. Then there is a change every SECONDS:
 //! in turn, a node leaves,
 //! and comes back. Node *n* has the address 10.0.0.0 + *n* + 1, port 4747. Route 10.0.0.0/16 to this host before: `ip route add
-//! local 10.0.0.0/16 dev lo`. It runs until it is killed. `tests/measure/crowd.sh` uses it.
+//! local 10.0.0.0/16 dev lo`. It runs until it is killed. `tests/bench/crowd.sh` uses it.
 
 use std::collections::BTreeMap;
 use std::io::IoSliceMut;

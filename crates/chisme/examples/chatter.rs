@@ -1,4 +1,4 @@
-//! Measures how fast messages reach all nodes, and whether some are lost. `tests/measure/messages.sh` uses it. It has no other
+//! Measures how fast messages reach all nodes, and whether some are lost. `tests/bench/messages.sh` uses it. It has no other
 //! use.
 //!
 //! Usage: `chatter NODES`. All nodes run in this process, with sockets of their own on 127.77.0.0/16.

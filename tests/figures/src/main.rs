@@ -1,6 +1,6 @@
 //! Records measured figures in `figures.toml`, and keeps the documents that quote them up to date.
 //!
-//! It measures nothing: the jobs of `.ci/nightly` and the scripts in `tests/measure` pass their
+//! It measures nothing: the jobs of `.ci/nightly` and the scripts in `tests/bench` pass their
 //! results to it.
 
 mod figures;

@@ -60,7 +60,7 @@ gone() { while kill -0 "${pids[$1]}" 2>/dev/null; do sleep 0.02; done; }
 phases=${WHILE:-at_rest loss pauses resets rolling_restart all_leave}
 if [[ $phases = *resets* ]]; then
     # It learns the sequence numbers of the connections as they open.
-    python3 "$here/tests/measure/resets.py" $((seconds / 4)) >"$work/resets" &
+    python3 "$here/tests/bench/resets.py" $((seconds / 4)) >"$work/resets" &
     pids[0]=$!
     disown $!
     sleep 0.5

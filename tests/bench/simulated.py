@@ -275,7 +275,7 @@ def presets(simulator):
     for preset in ["lan", "fast", "wan", "local"]:
         for what, value in crash_figures(host_crash(simulator, 128, preset)).items():
             figures[f"{preset} {what}"] = value
-    record("presets", "tests/measure/simulated.py presets", figures)
+    record("presets", "tests/bench/simulated.py presets", figures)
 
 
 def host_crash(simulator, nodes, preset):
@@ -326,7 +326,7 @@ def capacity(simulator, *sizes):
                 figures[f"simulation {name}.time"] = show(result["seconds"] / 60, 0, "minutes")
                 figures[f"simulation {name}.memory"] = show(result["kilobytes"] * 1024 / 1e9, 1, "GB")
             figures |= crowd(simulator.folder, nodes)
-        record(f"capacity-{nodes}", f"tests/measure/simulated.py capacity {nodes}", figures)
+        record(f"capacity-{nodes}", f"tests/bench/simulated.py capacity {nodes}", figures)
 
 
 def crowd(folder, nodes):
@@ -335,7 +335,7 @@ def crowd(folder, nodes):
     if not file.exists():
         unfinished = file.with_suffix(".new")
         unfinished.write_text("")
-        subprocess.run(["tests/measure/crowd.sh", str(nodes)], env={**os.environ, "FIGURES": unfinished}, check=True)
+        subprocess.run(["tests/bench/crowd.sh", str(nodes)], env={**os.environ, "FIGURES": unfinished}, check=True)
         unfinished.rename(file)
     return dict(line.split(" = ") for line in file.read_text().splitlines())
 
