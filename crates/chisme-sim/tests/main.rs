@@ -1,45 +1,5 @@
 //! The protocol and the simulator under virtual time, in one program, because linking one is faster than linking forty.
 
-mod accusers;
-mod baseline;
-mod bounds;
-mod chaos;
-mod churn;
-mod clock;
-mod conflict;
-mod connect;
-mod conversations;
-mod crash;
-mod determinism;
-mod effects;
-mod embed;
-mod faults;
-mod flood;
-mod form;
-mod freeze;
-mod garbage;
-#[path = "hostile/main.rs"]
-mod hostile;
-mod late;
 mod layers;
-mod leave;
-mod library;
-mod lifelines;
-mod live;
-mod marks;
-mod messages;
-mod overhear;
-mod partition;
-mod records;
-mod reference;
-mod replay;
-mod replayed_hellos;
-mod rest;
-mod restart;
-mod rotation;
-mod scenario;
-mod strangers;
-mod swarm;
-mod sweep;
-mod sync;
-mod waited;
+mod protocol;
+mod simulator;

@@ -1,4 +1,4 @@
-//! Tests of the log and of latest messages. `chisme-sim/tests/messages.rs` tests the protocol.
+//! Tests of the log and of latest messages. `chisme-sim/tests/protocol/data/pubsub.rs` tests the protocol.
 
 use super::latest::{Latest, Put};
 use super::log::Log;

@@ -130,7 +130,7 @@ fn shipped_scenarios_cover_every_message() {
     // The baseline uses the same message names for another wire format.
     let runs = runs.filter(|run| run.detector == DetectorMode::Chisme);
     let seen: BTreeSet<&str> = runs.flat_map(|run| run.figures.sent.keys().copied()).collect();
-    // No scenario changes the cookie: `rotation.rs` does.
+    // No scenario changes the cookie: `key_rotation.rs` does.
     let others = dissect::kinds().filter(|kind| *kind != "keys");
     let missing: Vec<&str> = others.filter(|kind| !seen.contains(kind)).collect();
     assert!(missing.is_empty(), "no scenario sends {missing:?}");

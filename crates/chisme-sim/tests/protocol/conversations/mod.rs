@@ -1,4 +1,4 @@
-//! Compares runs with the files in `tests/conversations`. Each file contains commands, and the datagrams and
+//! Compares runs with the text files in this folder. Each file contains commands, and the datagrams and
 //! events that follow.
 //!
 //! After a change of the protocol, `CHISME_REWRITE=1 cargo test -p chisme-sim --test protocol conversations`
@@ -193,9 +193,10 @@ fn replay(text: &str) -> String {
 
 #[test]
 fn conversations_match_their_files() {
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/conversations");
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/protocol/conversations");
     let entries = std::fs::read_dir(&dir).expect("the folder is there");
     let mut files: Vec<PathBuf> = entries.map(|entry| entry.expect("readable").path()).collect();
+    files.retain(|file| file.extension().is_some_and(|extension| extension == "txt"));
     files.sort();
     assert!(files.len() >= 8, "{files:?}");
     let rewrites = std::env::var_os("CHISME_REWRITE").is_some();

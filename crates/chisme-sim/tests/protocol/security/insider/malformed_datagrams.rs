@@ -1,13 +1,9 @@
 //! A faulty member that has the key sends forged datagrams. No node may panic, and the views must converge
 //! when the member stops sending.
 
-mod accusations;
-mod bugs;
-mod forger;
-
+use super::forger::{BODY, DIGEST, Forger, cluster_with_forger, section, sections};
 use chisme_proto::Rejection;
 use chisme_sim::{Cluster, Datagram, few_seeds, millis, secs};
-use forger::{BODY, DIGEST, Forger, cluster_with_forger, section, sections};
 use rand::seq::IndexedRandom;
 use sha2::{Digest as _, Sha256};
 

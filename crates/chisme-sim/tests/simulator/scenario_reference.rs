@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use chisme_sim::scenario::Scenario;
 
-const REFERENCE: &str = include_str!("../SCENARIOS.md");
+const REFERENCE: &str = include_str!("../../SCENARIOS.md");
 
 /// Returns the texts between backquotes.
 fn quoted(text: &str) -> impl Iterator<Item = &str> {

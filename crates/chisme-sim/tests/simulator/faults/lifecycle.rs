@@ -6,7 +6,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use chisme_sim::scenario::{Burst, Fault, Group, LateReplay, Latency, Link, TimedFault};
 use chisme_sim::{Cluster, millis, secs};
 
-use crate::reference::accepted;
+use crate::simulator::scenario_reference::accepted;
 
 /// Faults in the syntax of scenario files. The faults of one entry start together.
 const EACH: [&[&str]; 39] = [

@@ -1,0 +1,16 @@
+//! How members join, restart and leave, and how views converge after faults.
+
+mod anti_entropy;
+mod bootstrap;
+mod churn;
+mod clock_skew;
+mod connect_and_ping;
+mod idle_traffic;
+mod join_rejection;
+mod leave;
+mod member_limit;
+mod name_conflict;
+mod partition;
+mod random_faults;
+mod restart;
+mod stale_datagrams;

@@ -1,0 +1,4 @@
+//! Each injected fault has its effect, and leaves other nodes alone.
+
+mod lifecycle;
+mod links;

@@ -1,0 +1,13 @@
+//! Tests of the simulator itself: faults, scenario files and sweeps.
+
+mod cluster_api;
+mod determinism;
+mod fault_coverage;
+mod faults;
+mod foca_baseline;
+mod scenario_reference;
+mod scenario_validation;
+mod shipped_scenarios;
+mod stepwise_runs;
+mod swarm;
+mod sweep;
