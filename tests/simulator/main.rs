@@ -15,8 +15,8 @@ mod harness {
     pub(crate) mod wait;
 }
 
-mod commands;
 mod playground;
+mod run;
 
 /// Returns the path of the program under test. It uses all processors, so this waits for the turn of the test.
 fn chisme_sim() -> &'static str {
