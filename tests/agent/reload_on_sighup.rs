@@ -1,68 +1,16 @@
-//! The precedence of settings, and the settings that SIGHUP reads again.
+//! SIGHUP reloads the configuration file: seeds, cookie, tags and services.
 
-use std::process::Command;
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::harness::cli::CHISME;
-use crate::harness::run::clean;
+use crate::harness::pair::Pair;
 use crate::harness::wait::until_some;
-use crate::harness::{Agent, Loopback, Run, Spec, until, write_private as write};
-
-fn name(agent: &Agent) -> String {
-    agent.status()["name"].as_str().expect("a name").to_owned()
-}
-
-#[test]
-fn flag_precedes_environment_and_file() {
-    let loopback = Loopback::new();
-    let dir = TempDir::new().expect("a directory");
-    let path = dir.path().join("chisme.toml");
-    let at = loopback.at(1);
-    let keys = format!(
-        "name = 'file@chisme.test'\nconnect = ['none']\nbind = ['{at}']\ncookie = 'only in this file'\n"
-    );
-    write(&path, &keys);
-    let with_file = Spec::plain("?").args(&["--config", path.to_str().expect("text")]);
-    assert_eq!(name(&with_file.start_ready()), "file@chisme.test");
-    let with_env = with_file.env("CHISME_NAME", "env@chisme.test");
-    assert_eq!(name(&with_env.start_ready()), "env@chisme.test");
-    let with_flag = with_env.args(&["--name", "flag@chisme.test"]);
-    assert_eq!(name(&with_flag.start_ready()), "flag@chisme.test");
-}
-
-#[test]
-fn empty_variable_counts_as_unset() {
-    let loopback = Loopback::new();
-    let mut spec = Spec::named("n1").no_seeds().bind(&loopback.at(1));
-    for key in [
-        "SNAME",
-        "NAME",
-        "CLUSTER",
-        "COOKIE_FILE",
-        "ACCEPT_COOKIE_FILE",
-        "BIND",
-        "ADVERTISE",
-        "CONNECT",
-        "DNS_SERVER",
-        "ALLOW",
-        "ENCRYPT",
-        "CONFIG",
-        "EVENTS",
-        "LOG",
-        "MAX_MEMBERS",
-    ] {
-        spec = spec.env(&format!("CHISME_{key}"), "");
-    }
-    assert_eq!(name(&spec.start_ready()), "n1@chisme.test");
-    // Here an empty variable selects the default runtime directory, where other agents may run.
-    let mut command = Command::new(CHISME);
-    clean(&mut command).env("CHISME_RUNTIME_DIR", "").env("CHISME_NODE", "");
-    let run = Run::of(command.args(["nodes", "--node", "nobody-of-that-name"]));
-    assert!(run.stderr.contains("no agent"), "{run}");
-}
+use crate::harness::{Loopback, Spec, chisme, until, write_private as write};
 
 #[test]
 fn sighup_reads_the_seeds_again() {
@@ -144,56 +92,6 @@ fn sighup_refuses_half_a_file() {
     agent.expect_log(&["no longer encrypted"]);
 }
 
-#[test]
-fn full_member_table_is_reported_by_status() {
-    let loopback = Loopback::new();
-    let one = Spec::named("n1").no_seeds().bind(&loopback.at(1));
-    let one = one.args(&["--max-members", "1"]).start_ready();
-    let join = |host: u8| {
-        let spec = Spec::named(&format!("n{host}")).seeds(&[&loopback.at(1)]);
-        spec.bind(&loopback.at(host)).start_ready()
-    };
-    let two = join(2);
-    one.expect_view(&[&two.name]);
-    let three = join(3);
-    until("the third node is turned away", || one.counter("members_turned_away") > 0);
-    assert_eq!(one.view().len(), 1);
-    let status = one.run(&["status"]).expect_success();
-    assert!(status.contains("--max-members"), "{status}");
-    three.expect_log(&["max_members"]);
-}
-
-#[test]
-fn member_above_its_limit_warns() {
-    let loopback = Loopback::new();
-    let one = Spec::named("n1").no_seeds().bind(&loopback.at(1)).start_ready();
-    let two = Spec::named("n2").seeds(&[&loopback.at(1)]).bind(&loopback.at(2));
-    let two = two.args(&["--max-members", "1"]).start_ready();
-    two.expect_view(&[&one.name]);
-    let three = Spec::named("n3").seeds(&[&loopback.at(1)]).bind(&loopback.at(3)).start_ready();
-    two.expect_view(&[&one.name, &three.name]);
-    two.expect_log(&["max_members"]);
-    until("the member is counted", || two.counter("members_over_limit") == 1);
-    let status = two.run(&["status"]).expect_success();
-    assert!(status.contains("--max-members"), "{status}");
-}
-
-#[test]
-fn status_shows_whether_a_seed_has_answered() {
-    let loopback = Loopback::new();
-    let one = Spec::named("n1").seeds(&[&loopback.at(2)]).bind(&loopback.at(1)).start_ready();
-    let seed = || one.status()["seeds"][0].clone();
-    until("the seed is looked up", || seed()["last"] == "found");
-    assert!(seed()["answered"].is_null());
-    assert_eq!(one.status()["unanswered"], 1);
-    let status = one.run(&["status"]).expect_success();
-    assert!(status.contains("no seed answers"), "{status}");
-    let two = Spec::named("n2").no_seeds().bind(&loopback.at(2)).start_ready();
-    one.expect_view(&[&two.name]);
-    assert!(seed()["answered"].is_string());
-    assert_eq!(one.status()["unanswered"], 0);
-}
-
 /// A copy over a slow connection writes the file in parts, and the signal comes in between.
 #[test]
 fn sighup_waits_until_the_file_is_written() {
@@ -252,4 +150,58 @@ fn sighup_does_not_return_to_the_cookie_before_a_rotation() {
     agent.signal(Signal::HUP);
     agent.expect_log(&["the accepted cookies stay as they are"]);
     assert_eq!(seals(), new);
+}
+
+#[test]
+fn sighup_applies_only_changes_of_file() {
+    let dir = TempDir::new().expect("a directory");
+    let path = dir.path().join("chisme.toml");
+    let write = |text: &str| {
+        fs::write(&path, text).expect("the directory is ours");
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).expect("the file is ours");
+    };
+    let service = |name: &str, port: u16| format!("[[service]]\nname = '{name}'\nport = {port}\n");
+    write(&format!("[tags]\nzone = 'a'\nrack = '1'\n{}", service("billing", 80)));
+    let pair = Pair::new(&["--config", path.to_str().expect("text")]);
+    assert!(chisme(pair.dir(0), &["tags", "set", "owner=me"]).succeeded());
+    assert!(chisme(pair.dir(0), &["services", "register", "mail", "--port", "25"]).succeeded());
+
+    // Changes at run time stay if the file does not change the same entry. The reload must not fail
+    // because `billing` is already removed.
+    assert!(chisme(pair.dir(0), &["tags", "set", "rack=2"]).succeeded());
+    assert!(chisme(pair.dir(0), &["services", "deregister", "billing"]).succeeded());
+    write(&format!("[tags]\nzone = 'b'\nrack = '1'\n{}", service("search", 90)));
+    pair.agents[0].signal(Signal::HUP);
+    let names = |row: &Value| -> Vec<String> {
+        let services = row["services"].as_array().expect("a list").iter();
+        services.map(|service| service["name"].as_str().expect("a name").to_owned()).collect()
+    };
+    until("the other sees it", || {
+        let row = pair.seen();
+        row["tags"] == json!({ "owner": "me", "rack": "2", "zone": "b" })
+            && names(&row) == ["mail", "search"]
+    });
+
+    // Tags and services share the limit of 16 KiB. Only the result of the whole reload must be
+    // within it.
+    let long = "x".repeat(4_000);
+    let four = |what: &str| (1..=4).map(|n| format!("{what}{n} = '{long}'\n")).collect::<String>();
+    write(&format!("[tags]\nzone = 'b'\n{}", four("t")));
+    pair.agents[0].signal(Signal::HUP);
+    until("long tags are seen", || pair.seen()["tags"]["t4"] == long.as_str());
+    write(&format!(
+        "[tags]\nzone = 'b'\n{}[service.metadata]\n{}",
+        service("search", 91),
+        four("m")
+    ));
+    pair.agents[0].signal(Signal::HUP);
+    until("long metadata are seen", || {
+        let row = pair.seen();
+        row["tags"].get("t1").is_none() && row["services"][1]["metadata"]["m4"] == long.as_str()
+    });
+
+    write(&format!("[tags]\nzone = 'c'\nlong = '{}'\n", "x".repeat(20_000)));
+    pair.agents[0].signal(Signal::HUP);
+    pair.agents[0].expect_log(&["SIGHUP: nothing is changed", "tags"]);
+    assert_eq!(pair.seen()["tags"]["zone"], "b");
 }

@@ -2,4 +2,9 @@
 
 mod closed_output;
 mod demo;
+mod help;
+mod members_and_events;
+mod status;
 mod usage_errors;
+mod wait;
+mod watch;

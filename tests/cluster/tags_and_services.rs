@@ -2,114 +2,16 @@
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};
-use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
 use std::process::{Command, Stdio};
 
 use rustix::process::Signal;
-use serde_json::{Value, json};
+use serde_json::json;
 use tempfile::TempDir;
 
 use crate::harness::cli::{CHISME, chisme_json, start};
+use crate::harness::pair::Pair;
 use crate::harness::run::clean;
-use crate::harness::{Agent, Loopback, Spec, chisme, until};
-
-/// Two agents that see each other, each with its own runtime directory.
-struct Pair {
-    dirs: [TempDir; 2],
-    agents: [Agent; 2],
-    addrs: [String; 2],
-}
-
-impl Pair {
-    /// Starts both agents. `arguments` are for the first one.
-    fn new(arguments: &[&str]) -> Self {
-        let dirs = [(); 2].map(|()| TempDir::new().expect("a directory"));
-        let loopback = Loopback::new();
-        let addrs = [loopback.at(1), loopback.at(2)];
-        let first = Spec::named("n1").no_seeds().bind(&addrs[0]).runtime_dir(dirs[0].path());
-        let second = Spec::named("n2").seeds(&[&addrs[0]]).bind(&addrs[1]);
-        let first = first.args(arguments).start_ready();
-        let agents = [first, second.runtime_dir(dirs[1].path()).start_ready()];
-        let pair = Self { dirs, agents, addrs };
-        until("they see each other", || pair.agents.iter().all(|agent| agent.view().len() == 1));
-        pair
-    }
-
-    fn dir(&self, agent: usize) -> &Path {
-        self.dirs[agent].path()
-    }
-
-    /// Returns the first agent as the second one sees it.
-    fn seen(&self) -> Value {
-        let rows = chisme_json(self.dir(1), &["members", "--json"]);
-        let rows = rows.as_array().expect("a list").iter();
-        let mut of_first = rows.filter(|row| row["name"] == self.agents[0].name.as_str());
-        of_first.next().expect("it is a member").clone()
-    }
-
-    fn instances(&self, agent: usize) -> Vec<String> {
-        let run = chisme(self.dir(agent), &["instances", "billing", "--json"]);
-        let rows: Value = serde_json::from_str(&run.stdout).expect("JSON");
-        let rows = rows.as_array().expect("a list").clone();
-        assert_eq!(run.status, Some(i32::from(rows.is_empty())), "{run}");
-        rows.iter().map(|row| row["addrs"][0].as_str().expect("an address").to_owned()).collect()
-    }
-}
-
-#[test]
-fn sighup_applies_only_changes_of_file() {
-    let dir = TempDir::new().expect("a directory");
-    let path = dir.path().join("chisme.toml");
-    let write = |text: &str| {
-        fs::write(&path, text).expect("the directory is ours");
-        fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).expect("the file is ours");
-    };
-    let service = |name: &str, port: u16| format!("[[service]]\nname = '{name}'\nport = {port}\n");
-    write(&format!("[tags]\nzone = 'a'\nrack = '1'\n{}", service("billing", 80)));
-    let pair = Pair::new(&["--config", path.to_str().expect("text")]);
-    assert!(chisme(pair.dir(0), &["tags", "set", "owner=me"]).succeeded());
-    assert!(chisme(pair.dir(0), &["services", "register", "mail", "--port", "25"]).succeeded());
-
-    // Changes at run time stay if the file does not change the same entry. The reload must not fail
-    // because `billing` is already removed.
-    assert!(chisme(pair.dir(0), &["tags", "set", "rack=2"]).succeeded());
-    assert!(chisme(pair.dir(0), &["services", "deregister", "billing"]).succeeded());
-    write(&format!("[tags]\nzone = 'b'\nrack = '1'\n{}", service("search", 90)));
-    pair.agents[0].signal(Signal::HUP);
-    let names = |row: &Value| -> Vec<String> {
-        let services = row["services"].as_array().expect("a list").iter();
-        services.map(|service| service["name"].as_str().expect("a name").to_owned()).collect()
-    };
-    until("the other sees it", || {
-        let row = pair.seen();
-        row["tags"] == json!({ "owner": "me", "rack": "2", "zone": "b" })
-            && names(&row) == ["mail", "search"]
-    });
-
-    // Tags and services share the limit of 16 KiB. Only the result of the whole reload must be
-    // within it.
-    let long = "x".repeat(4_000);
-    let four = |what: &str| (1..=4).map(|n| format!("{what}{n} = '{long}'\n")).collect::<String>();
-    write(&format!("[tags]\nzone = 'b'\n{}", four("t")));
-    pair.agents[0].signal(Signal::HUP);
-    until("long tags are seen", || pair.seen()["tags"]["t4"] == long.as_str());
-    write(&format!(
-        "[tags]\nzone = 'b'\n{}[service.metadata]\n{}",
-        service("search", 91),
-        four("m")
-    ));
-    pair.agents[0].signal(Signal::HUP);
-    until("long metadata are seen", || {
-        let row = pair.seen();
-        row["tags"].get("t1").is_none() && row["services"][1]["metadata"]["m4"] == long.as_str()
-    });
-
-    write(&format!("[tags]\nzone = 'c'\nlong = '{}'\n", "x".repeat(20_000)));
-    pair.agents[0].signal(Signal::HUP);
-    pair.agents[0].expect_log(&["SIGHUP: nothing is changed", "tags"]);
-    assert_eq!(pair.seen()["tags"]["zone"], "b");
-}
+use crate::harness::{Spec, chisme, until};
 
 #[test]
 fn service_of_file_survives_the_program_that_offers_it() {

@@ -16,13 +16,13 @@ const BILLING: &str = "billing.service.chisme.internal";
 const SERVICE_PORT: u16 = 9000;
 
 /// Three agents. The first one answers by DNS, and the others offer the service `billing`.
-struct Place {
+struct DnsFixture {
     loopback: Loopback,
     agents: Vec<Agent>,
     port: u16,
 }
 
-impl Place {
+impl DnsFixture {
     #[track_caller]
     fn start(port: u16) -> Self {
         let loopback = Loopback::new();
@@ -81,7 +81,7 @@ fn dig_and_dnsmasq_find_services() {
         return;
     }
     let Some(dnsmasq) = needs::tool("dnsmasq") else { return };
-    let place = Place::start(8600);
+    let place = DnsFixture::start(8600);
     let server = format!("--server=/chisme.internal/{}#8600", place.ip(1));
     let listen = format!("--listen-address={}", place.ip(9));
     let mut command = Command::new(dnsmasq);
@@ -109,7 +109,7 @@ fn c_library_finds_services() {
     if !needs::namespaces() {
         return;
     }
-    let place = Place::start(53);
+    let place = DnsFixture::start(53);
     let dir = TempDir::new().expect("a directory");
     let config = dir.path().join("resolv.conf");
     fs::write(&config, format!("nameserver {}\n", place.ip(1))).expect("written");
@@ -124,7 +124,7 @@ fn c_library_finds_services() {
 #[test]
 fn haproxy_follows_a_service() {
     let Some(haproxy) = needs::tool("haproxy") else { return };
-    let place = Place::start(8600);
+    let place = DnsFixture::start(8600);
     for host in [2, 3] {
         let at = (place.loopback.ip(host), SERVICE_PORT);
         let listener = TcpListener::bind(at).expect("the address is ours");
@@ -163,7 +163,7 @@ fn haproxy_follows_a_service() {
 /// `tests/bench/dns.py` measures how soon.
 #[test]
 fn instances_that_have_ended_are_not_in_answers() {
-    let mut place = Place::start(8600);
+    let mut place = DnsFixture::start(8600);
     let sign = TempDir::new().expect("a directory");
     let check = format!("exec:test -e {}", sign.path().display());
     let service = ["services", "register", "billing", "--port", "9000", "--check", &check];

@@ -2,4 +2,8 @@
 
 mod consul_api;
 mod dns_server;
+mod fixtures;
+mod prometheus;
+mod registration;
 mod run_command;
+mod service_persistence;

@@ -1,154 +1,27 @@
-//! Services while agents, users, programs and hosts do what they do every day: restart, log out, upgrade, and end.
+//! `chisme run` registers a service while a program runs, and drains the service before the program stops.
 
 use std::fs;
 use std::net::TcpStream;
-use std::path::Path;
 use std::process::Command;
 
-use rustix::process::{Signal, kill_process, kill_process_group};
+use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use serde_json::{Value, json};
+use tempfile::NamedTempFile;
 
-use crate::harness::cli::{CHISME, chisme_json, start};
+use super::fixtures::{AgentFixture, web};
+use crate::harness::cli::{CHISME, start};
 use crate::harness::http::Api;
-use crate::harness::{Agent, Loopback, Program, Spec, chisme, secs, turn, until, whenever_until};
-
-/// An agent in a runtime directory that outlives it.
-struct Place {
-    loopback: Loopback,
-    dir: tempfile::TempDir,
-}
-
-impl Place {
-    fn new() -> Self {
-        Self { loopback: Loopback::new(), dir: tempfile::tempdir().expect("made") }
-    }
-
-    fn path(&self) -> &Path {
-        self.dir.path()
-    }
-
-    fn start(&self, more: &[&str]) -> Agent {
-        let spec = Spec::named("n1").bind(&self.loopback.at(1)).no_seeds();
-        spec.runtime_dir(self.path()).args(more).start_ready()
-    }
-
-    /// Returns the names of the agent's services with their states and versions.
-    fn services(&self) -> Vec<String> {
-        let rows = chisme_json(self.path(), &["services", "--json"]);
-        let rows = rows.as_array().expect("a list").iter();
-        let text = |value: &Value| value.as_str().expect("text").to_owned();
-        let line = |row: &Value| {
-            let service = &row["service"];
-            [&service["name"], &service["status"], &service["version"]].map(text).join(" ")
-        };
-        rows.map(|row| line(row).trim_end().to_owned()).collect()
-    }
-
-    fn has(&self, services: &[&str]) -> bool {
-        self.services() == services
-    }
-}
-
-/// Returns the arguments of a web server in Python at a port of 127.0.0.1.
-fn web(port: &str) -> [&str; 6] {
-    ["python3", "-m", "http.server", "--bind", "127.0.0.1", port]
-}
+use crate::harness::http_agent::agent;
+use crate::harness::terminal::Terminal;
+use crate::harness::{Loopback, Program, Spec, chisme, secs, until, whenever_until};
 
 fn answers(port: u16) -> bool {
     TcpStream::connect(("127.0.0.1", port)).is_ok()
 }
 
 #[test]
-fn agent_restarts_with_all_its_services() {
-    let place = Place::new();
-    let config = place.path().join("agent.toml");
-    let works = place.path().join("works");
-    let text = format!(
-        "[tags]\nzone = 'a'\n[[service]]\nname = 'file'\nport = 1\n\
-         [[service]]\nname = 'checked'\nport = 2\n\
-         check = {{ target = 'exec:test -e {}', rise = 9, fall = 100 }}\n",
-        works.display()
-    );
-    fs::write(&config, text).expect("written");
-    let config = ["--config", config.to_str().expect("text")];
-    let mut agent = place.start(&config);
-    let run = |arguments: &[&str]| chisme(place.path(), arguments).expect_success();
-    run(&["tags", "set", "rack=b7"]);
-    run(&["services", "register", "mail", "--port", "25", "--version", "2"]);
-    run(&["services", "drain", "file"]);
-    let serve = [&["run", "--service", "web:19061", "--"][..], &web("19061")].concat();
-    let _program = start(place.path(), &serve);
-    until("the web server runs", || {
-        place.has(&["checked starting", "file draining", "mail running 2", "web running"])
-    });
-    run(&["services", "drain", "web"]);
-    fs::write(works, "").expect("written");
-    until("nine checks have succeeded", || {
-        place.has(&["checked running", "file draining", "mail running 2", "web draining"])
-    });
-    for end in [Agent::leave, Agent::crash] {
-        run(&["services", "drain", "checked", "--until-restart"]);
-        until("others see it", || {
-            place.has(&["checked draining", "file draining", "mail running 2", "web draining"])
-        });
-        end(&mut agent);
-        agent = place.start(&config);
-        let expected = ["checked running", "file draining", "mail running 2", "web draining"];
-        assert_eq!(place.services(), expected);
-        assert_eq!(run(&["tags", "list"]), "rack=b7\nzone=a\n");
-    }
-    run(&["services", "deregister", "mail"]);
-    agent.leave();
-    let _agent = place.start(&config);
-    assert!(!place.services().concat().contains("mail"));
-}
-
-#[test]
-fn drain_ends_when_the_service_is_registered_again() {
-    let place = Place::new();
-    let config = place.path().join("agent.toml");
-    let write = |version: u8| {
-        let check = "check = { target = 'exec:true', fall = 100 }";
-        let text =
-            format!("[[service]]\nname = 'web'\nport = 80\nversion = '{version}'\n{check}\n");
-        fs::write(&config, text).expect("written");
-    };
-    write(1);
-    let agent = place.start(&["--config", config.to_str().expect("text")]);
-    until("it runs", || place.has(&["web running 1"]));
-    let run = |arguments: &[&str]| chisme(place.path(), arguments).expect_success();
-    run(&["services", "drain", "web"]);
-    write(2);
-    agent.signal(Signal::HUP);
-    until("the file is read", || place.services()[0].ends_with('2'));
-    assert_eq!(place.services(), ["web draining 2"]);
-    // First a new version, and then the same offer again.
-    for _ in 0..2 {
-        let register = ["services", "register", "web", "--port", "80", "--version", "3"];
-        run(&[&register[..], &["--check", "exec:true", "--fall", "100"]].concat());
-        assert_eq!(place.services(), ["web running 3"]);
-        run(&["services", "drain", "web"]);
-        assert_eq!(place.services(), ["web draining 3"]);
-    }
-}
-
-/// The system removes the runtime directory of a user who has logged out.
-#[test]
-fn agent_stays_in_reach_after_logout() {
-    let place = Place::new();
-    let agent = place.start(&[]);
-    let serve = [&["run", "--service", "web:19062", "--"][..], &web("19062")].concat();
-    let _program = start(place.path(), &serve);
-    until("it runs", || place.has(&["web running"]));
-    fs::remove_dir_all(place.path()).expect("it is there");
-    agent.expect_log(&["the control socket was gone"]);
-    // Longer than the lease of the service.
-    whenever_until("the service is registered", secs(12), || place.has(&["web running"]));
-}
-
-#[test]
 fn upgrade_at_one_port_keeps_an_instance() {
-    let place = Place::new();
+    let place = AgentFixture::new();
     let _agent = place.start(&[]);
     let server = "import socket; s = socket.socket(); \
                   s.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1); \
@@ -189,7 +62,7 @@ while True: time.sleep(1)
 /// As `timeout` and the terminal do, and systemd with `KillMode=mixed` does not.
 #[test]
 fn signal_to_whole_group_arrives_once_after_drain() {
-    let place = Place::new();
+    let place = AgentFixture::new();
     let _agent = place.start(&[]);
     let Api::Unix(socket) = Api::of(place.path()) else { unreachable!("it is a path") };
     let socket = socket.to_str().expect("text");
@@ -210,7 +83,7 @@ fn signal_to_whole_group_arrives_once_after_drain() {
 
 #[test]
 fn program_below_a_shell_ends_with_chisme_run() {
-    let place = Place::new();
+    let place = AgentFixture::new();
     let _agent = place.start(&[]);
     for signal in [Signal::TERM, Signal::KILL] {
         let script = format!("{}; echo ended", web("19065").join(" "));
@@ -228,7 +101,7 @@ fn program_below_a_shell_ends_with_chisme_run() {
 
 #[test]
 fn program_that_goes_to_the_background_is_reported() {
-    let place = Place::new();
+    let place = AgentFixture::new();
     let _agent = place.start(&[]);
     // The daemon ends when the test removes its directory.
     let daemon = r#"setsid sh -c 'while [ -e "$0" ]; do sleep 0.1; done' "$0" & exit 5"#;
@@ -265,7 +138,7 @@ fn end_of_a_pod_refuses_no_request() {
         "`tests/bench/records.sh` allows a second for a change to reach all members"
     );
 
-    let place = Place::new();
+    let place = AgentFixture::new();
     let config = place.path().join("agent.toml");
     let text = "[[service]]\nname = 'billing'\nport = 19066\ncheck = { target = 'http://127.0.0.1:19066/' }\n";
     fs::write(&config, text).expect("written");
@@ -291,25 +164,118 @@ fn end_of_a_pod_refuses_no_request() {
     whenever_until("no request is refused", secs(2), || !call());
 }
 
-/// Each change has its own copy of all services. The events must not keep these copies.
 #[test]
-fn many_registrations_take_little_memory() {
-    turn::take();
-    let place = Place::new();
-    let agent = place.start(&[]);
-    let api = Api::of(place.path());
-    let private_kib = || {
-        let status = fs::read_to_string(format!("/proc/{}/status", agent.pid().as_raw_pid()));
-        let status = status.expect("it runs");
-        let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"));
-        let size = line.expect("Linux").trim().trim_end_matches(" kB");
-        size.parse::<u64>().expect("a number")
+fn service_is_registered_while_a_command_runs() {
+    let loopback = Loopback::new();
+    let (n1, api) = agent(&loopback, 1, &[]);
+    let status = || api.get("/v1/services").json()[0]["service"]["status"].clone();
+    let start = |args: &[&str]| start(n1.dir(), args);
+    let mut hold =
+        start(&["--node", "n1", "services", "register", "job", "--port", "80", "--hold"]);
+    until("it is registered", || status() == "running");
+    // A second agent does not confuse the command.
+    let second =
+        Spec::named("n2").bind(&loopback.at(2)).runtime_dir(n1.dir()).no_seeds().start_ready();
+    hold.signal(Signal::TERM);
+    assert_eq!(hold.expect_end(), Some(0));
+    assert_eq!(status(), Value::Null);
+    drop(second);
+
+    // Without --check, the service runs as soon as its port is open.
+    let slow = r#"trap 'while [ -e "$0" ]; do sleep 0.1; done; kill $!; exit 3' TERM
+        python3 -m http.server --bind 127.0.0.1 19043 & wait"#;
+    let open_request = tempfile::NamedTempFile::new().expect("made").into_temp_path();
+    let path = open_request.to_str().expect("a plain path");
+    let mut run = start(&["run", "--service", "web:19043", "--", "sh", "-c", slow, path]);
+    until("it runs", || status() == "running");
+    run.signal(Signal::TERM);
+    until("it drains", || status() == "draining");
+    open_request.close().expect("removed");
+    assert_eq!(run.expect_end(), Some(3));
+    assert_eq!(status(), Value::Null);
+}
+
+const PYTHON_SERVICE: &str = "
+import http.server, signal, sys, os
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        self.send_response(503 if os.path.exists(sys.argv[2]) else 200)
+        self.end_headers()
+signal.signal(signal.SIGTERM, lambda *_: sys.exit(7))
+print('serving', flush=True)
+http.server.HTTPServer((sys.argv[1].split(':')[0], int(sys.argv[1].split(':')[1])), Handler).serve_forever()
+";
+
+#[test]
+fn program_is_registered_while_it_works() {
+    let loopback = Loopback::new();
+    let (n1, api) = agent(&loopback, 1, &[]);
+    let (n2, other) = agent(&loopback, 2, &[]);
+    n1.expect("up", &n2.name);
+    let broken = tempfile::NamedTempFile::new().expect("made").into_temp_path();
+    let server = format!("{}:9002", loopback.ip(1));
+    let check = format!("http://{server}/");
+    let options = ["run", "--service", "billing:9002", "--check", &check, "--interval", "1s", "--"];
+    let program =
+        ["python3", "-c", PYTHON_SERVICE, &server, broken.to_str().expect("a plain path")];
+    let status = || {
+        let services = other.get("/v1/services").json();
+        services[0]["service"]["status"].as_str().unwrap_or("none").to_owned()
     };
-    let before = private_kib();
-    for number in 0..600 {
-        let path = format!("/v1/services/s{number}");
-        assert_eq!(api.send("PUT", &path, "", r#"{"port": 80}"#).status, 200);
-    }
-    let more = private_kib() - before;
-    assert!(more < 10_000, "{more} KiB");
+    let mut program = start(n1.dir(), &[&options[..], &program].concat());
+    program.expect("serving");
+    until("it fails at first", || status() == "starting");
+    std::fs::remove_file(&broken).expect("it is there");
+    until("it runs", || status() == "running");
+    std::fs::write(&broken, "").expect("written");
+    until("the check takes it out, and tells why", || {
+        let services = chisme(n2.dir(), &["services"]).expect_success();
+        services.contains("failing") && services.contains("HTTP status 503")
+    });
+    std::fs::remove_file(&broken).expect("it is there");
+    until("it runs again", || status() == "running");
+
+    program.signal(Signal::TERM);
+    assert_eq!(program.expect_end(), Some(7), "the status of the program");
+    until("it is gone from the other node", || status() == "none");
+    assert_eq!(api.get("/v1/services").json(), json!([]));
+}
+
+const SURVIVOR: &str = "
+import signal, time
+words = iter(['first', 'second', 'third'])
+signal.signal(signal.SIGINT, lambda *_: print(next(words), flush=True))
+print('ready', flush=True)
+while True:
+    time.sleep(0.05)  # a signal just before signal.pause() would wait for the next one
+";
+
+/// The terminal sends Ctrl-C to the program, too. Other signals are passed on.
+#[test]
+fn program_gets_each_signal_once() {
+    let loopback = Loopback::new();
+    let n1 = Spec::named("n1").bind(&loopback.at(1)).no_seeds().start_ready();
+    let api = Api::of(n1.dir());
+    let status = || api.get("/v1/services").json()[0]["service"]["status"].clone();
+    let script = NamedTempFile::new().expect("made");
+    std::fs::write(script.path(), SURVIVOR).expect("written");
+    let run = format!("{CHISME} run --service job:80 --check exec:true --fall 100");
+    // The first line on the terminal is the command itself, which must not contain what is expected.
+    let run = format!("echo 'pid'=$$.; exec {run} -- python3 {}", script.path().display());
+    let mut terminal = Terminal::run(&run, &n1);
+    let pid = terminal.expect("pid=");
+    let pid = pid.split_once('.').and_then(|(pid, _)| Pid::from_raw(pid.parse().ok()?));
+    let pid = pid.expect("a process id");
+    terminal.expect("ready");
+    until("the service runs", || status() == "running");
+
+    terminal.press(b"\x03");
+    terminal.expect("first");
+    assert_eq!(status(), "running", "the program goes on");
+    kill_process(pid, Signal::INT).expect("it runs");
+    terminal.expect("second");
+    assert_eq!(status(), "draining");
+    kill_process(pid, Signal::TERM).expect("it runs");
+    assert_eq!(terminal.expect_end(), Some(143));
+    assert!(!terminal.expect("second").contains("third"));
 }

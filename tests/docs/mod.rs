@@ -1,3 +1,4 @@
 //! The examples and requests that the documentation shows.
 
 mod examples;
+mod http_requests;

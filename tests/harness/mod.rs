@@ -8,6 +8,7 @@
 //! | `spec` | the arguments and the environment of an agent |
 //! | `agent` | one `chisme agent` process: its event lines, signals and exit status |
 //! | `cluster` | several agents of one cluster |
+//! | `pair` | two agents, of which one is changed and one observed |
 //! | `net` | hosts in network namespaces on one bridge, with partitions and loss by nftables |
 //! | `loopback` | addresses of 127.0.0.0/8 that no other test uses |
 //! | `dns` | a dnsmasq process with records that can change |
@@ -15,6 +16,9 @@
 //! | `program` | any other process, and the lines that it prints |
 //! | `files` | files that only their owner can read |
 //! | `http` | requests to the API of an agent |
+//! | `http_agent` | an agent that serves its API over TCP, and the Python example as its client |
+//! | `packaging` | the files of packages, containers and dashboards |
+//! | `terminal` | a command on a pseudo-terminal |
 //! | `browser` | Chromium, and what a page in it shows |
 //! | `run` | a command that ends: its output and exit status |
 //! | `cli` | client commands of `chisme` |
@@ -32,14 +36,18 @@ pub(crate) mod cluster;
 pub(crate) mod dns;
 pub(crate) mod files;
 pub(crate) mod http;
+pub(crate) mod http_agent;
 pub(crate) mod loopback;
 pub(crate) mod needs;
 pub(crate) mod net;
+pub(crate) mod packaging;
+pub(crate) mod pair;
 pub(crate) mod pause;
 pub(crate) mod program;
 pub(crate) mod relay;
 pub(crate) mod run;
 pub(crate) mod spec;
+pub(crate) mod terminal;
 pub(crate) mod turn;
 pub(crate) mod wait;
 

@@ -3,4 +3,9 @@
 //! No agent has a flag for its network, unless the name of the test says so.
 
 mod address_change;
+mod firewalls;
+mod fixtures;
+mod mtu;
 mod multihoming;
+mod nat;
+mod virtual_ip;

@@ -102,23 +102,23 @@ fn earlier_cookie_opens_datagrams_until_it_is_revoked() {
 }
 
 /// Three agents on loopback, each with a cookie file of its own.
-struct Keepers {
+struct RotatingAgents {
     loopback: Loopback,
     dir: TempDir,
     agents: Vec<Agent>,
 }
 
-impl Keepers {
+impl RotatingAgents {
     fn start() -> Self {
         let (loopback, dir) = (Loopback::new(), TempDir::new().expect("a directory"));
-        let mut keepers = Self { loopback, dir, agents: Vec::new() };
+        let mut rotating = Self { loopback, dir, agents: Vec::new() };
         for host in 1..=3 {
-            write(&keepers.file(host), &"0d".repeat(32));
-            keepers.agents.push(keepers.spec(host).start_ready());
+            write(&rotating.file(host), &"0d".repeat(32));
+            rotating.agents.push(rotating.spec(host).start_ready());
         }
         let sees_all = |agent: &Agent| agent.view().len() == 2;
-        until("they see each other", || keepers.agents.iter().all(sees_all));
-        keepers
+        until("they see each other", || rotating.agents.iter().all(sees_all));
+        rotating
     }
 
     fn file(&self, host: u8) -> PathBuf {
@@ -137,34 +137,34 @@ impl Keepers {
 
 #[test]
 fn one_command_changes_the_cookie_of_all_agents() {
-    let mut keepers = Keepers::start();
-    keepers.agents[2].leave();
-    let printed = keepers.agents[0].run(&["keys", "rotate", "--without-missing"]).expect_success();
+    let mut rotating = RotatingAgents::start();
+    rotating.agents[2].leave();
+    let printed = rotating.agents[0].run(&["keys", "rotate", "--without-missing"]).expect_success();
     for step in ["accept the new key", "seal with the new key", "reject all other keys"] {
         assert!(printed.contains(&format!("all 2 members {step}")), "{printed}");
     }
     assert!(printed.contains("need the new cookie to come back: n3@chisme.test"), "{printed}");
-    let saved = |host| fs::read_to_string(keepers.file(host)).expect("it is there");
+    let saved = |host| fs::read_to_string(rotating.file(host)).expect("it is there");
     assert!(saved(1) != "0d".repeat(32) && saved(1) == saved(2));
 
-    write(&keepers.file(1), &"0d".repeat(32));
-    keepers.agents[0].signal(Signal::HUP);
-    keepers.agents[0].expect_log(&["the cookie was revoked"]);
-    fs::copy(keepers.file(2), keepers.file(1)).expect("it is there");
+    write(&rotating.file(1), &"0d".repeat(32));
+    rotating.agents[0].signal(Signal::HUP);
+    rotating.agents[0].expect_log(&["the cookie was revoked"]);
+    fs::copy(rotating.file(2), rotating.file(1)).expect("it is there");
     // An agent starts again with what it has saved.
-    keepers.agents[1].crash();
-    let restarted = keepers.spec(2).start_ready();
+    rotating.agents[1].crash();
+    let restarted = rotating.spec(2).start_ready();
     restarted.expect_view(&["n1@chisme.test"]);
 
-    let late = keepers.spec(3).start_ready();
-    let peer = keepers.loopback.at(1);
+    let late = rotating.spec(3).start_ready();
+    let peer = rotating.loopback.at(1);
     until("the agent with the old cookie is told why it cannot join", || {
         let refused = late.run(&["connect", &peer]);
         refused.status == Some(1) && refused.stderr.contains("this cookie was revoked")
     });
     drop(late);
-    fs::copy(keepers.file(1), keepers.file(3)).expect("it is there");
-    keepers.spec(3).start_ready().expect_view(&["n1@chisme.test", "n2@chisme.test"]);
+    fs::copy(rotating.file(1), rotating.file(3)).expect("it is there");
+    rotating.spec(3).start_ready().expect_view(&["n1@chisme.test", "n2@chisme.test"]);
 }
 
 /// `chisme cookie`, `chisme agent` and `chisme keys rotate` work one after the other, without any path.
@@ -191,10 +191,10 @@ fn default_cookie_file_gets_the_new_cookie() {
 
 #[test]
 fn old_cookie_stays_if_a_member_is_lost() {
-    let keepers = Keepers::start();
-    let [first, _, lost] = keepers.agents.as_slice() else { panic!("three agents") };
+    let rotating = RotatingAgents::start();
+    let [first, _, lost] = rotating.agents.as_slice() else { panic!("three agents") };
     // Without this socket, the kernel would tell the others that the host of the frozen agent lives.
-    let _silent = UdpSocket::bind((keepers.loopback.ip(3), 4746)).expect("nobody else has it");
+    let _silent = UdpSocket::bind((rotating.loopback.ip(3), 4746)).expect("nobody else has it");
     lost.freeze();
     // Unless the machine is very slow, the others call it down while the command runs.
     let stopped = first.run(&["keys", "rotate", "--timeout", "12s"]);
@@ -203,11 +203,11 @@ fn old_cookie_stays_if_a_member_is_lost() {
     first.expect("down", &lost.name);
     let stopped = first.run(&["keys", "rotate", "--timeout", "1s"]);
     assert!(stopped.stderr.contains("missing: n3"), "it was down from the start: {stopped}");
-    let saved = || fs::read_to_string(keepers.file(1)).expect("it is there");
+    let saved = || fs::read_to_string(rotating.file(1)).expect("it is there");
     assert_eq!(saved(), "0d".repeat(32));
 
     lost.thaw();
-    until("it is back", || keepers.agents.iter().all(|agent| agent.view().len() == 2));
+    until("it is back", || rotating.agents.iter().all(|agent| agent.view().len() == 2));
     let printed = first.run(&["keys", "rotate"]).expect_success();
     assert!(printed.contains("all 3 members reject all other keys"), "{printed}");
 
@@ -221,36 +221,36 @@ fn old_cookie_stays_if_a_member_is_lost() {
 
 #[test]
 fn key_changes_wait_for_a_member_that_is_restarting() {
-    let mut keepers = Keepers::start();
-    keepers.agents[2].leave();
-    keepers.agents[0].expect_view(&["n2@chisme.test"]);
-    let failed = keepers.agents[0].run(&["keys", "rotate", "--timeout", "1s"]);
+    let mut rotating = RotatingAgents::start();
+    rotating.agents[2].leave();
+    rotating.agents[0].expect_view(&["n2@chisme.test"]);
+    let failed = rotating.agents[0].run(&["keys", "rotate", "--timeout", "1s"]);
     assert!(failed.status == Some(1) && failed.stderr.contains("missing: n3"), "{failed}");
     assert!(failed.stderr.contains("the old key stays in use"), "{failed}");
-    let failed = keepers.agents[0].run(&["keys", "revoke", "--others"]);
+    let failed = rotating.agents[0].run(&["keys", "revoke", "--others"]);
     assert!(failed.status == Some(1) && failed.stderr.contains("restarting: n3"), "{failed}");
-    keepers.spec(3).start_ready().expect_view(&["n1@chisme.test", "n2@chisme.test"]);
+    rotating.spec(3).start_ready().expect_view(&["n1@chisme.test", "n2@chisme.test"]);
 }
 
 #[test]
 fn member_that_returns_during_a_rotation_gets_the_new_cookie() {
-    let mut keepers = Keepers::start();
-    keepers.agents[2].leave();
+    let mut rotating = RotatingAgents::start();
+    rotating.agents[2].leave();
     let mut restarted = None;
-    let rotated = run_with_pause(&keepers.agents[0], &["keys", "rotate"], "\"accept\"", || {
-        restarted = Some(keepers.spec(3).start_ready());
+    let rotated = run_with_pause(&rotating.agents[0], &["keys", "rotate"], "\"accept\"", || {
+        restarted = Some(rotating.spec(3).start_ready());
     });
     assert!(rotated.expect_success().contains("all 3 members reject all other keys"));
-    let saved = |host| fs::read_to_string(keepers.file(host)).expect("it is there");
+    let saved = |host| fs::read_to_string(rotating.file(host)).expect("it is there");
     assert_eq!(saved(3), saved(1));
 }
 
 /// The accepted key is only in memory, so the member starts again without it.
 #[test]
 fn rotation_fails_if_a_restart_locks_a_member_out() {
-    let mut keepers = Keepers::start();
-    let mut third = keepers.agents.remove(2);
-    let first = &keepers.agents[0];
+    let mut rotating = RotatingAgents::start();
+    let mut third = rotating.agents.remove(2);
+    let first = &rotating.agents[0];
     let failed = run_with_pause(first, &["keys", "rotate", "--timeout", "1s"], "\"seal\"", || {
         third.leave();
     });
@@ -261,17 +261,17 @@ fn rotation_fails_if_a_restart_locks_a_member_out() {
     }
 
     // The advice of the error works.
-    fs::copy(keepers.file(1), keepers.file(3)).expect("it is there");
-    let _restarted = keepers.spec(3).start_ready();
+    fs::copy(rotating.file(1), rotating.file(3)).expect("it is there");
+    let _restarted = rotating.spec(3).start_ready();
     first.expect_view(&["n2@chisme.test", "n3@chisme.test"]);
     first.run(&["keys", "revoke", "--others"]).expect_success();
 }
 
 #[test]
 fn rotation_fails_if_a_member_crashes_before_the_last_step() {
-    let mut keepers = Keepers::start();
-    let mut third = keepers.agents.remove(2);
-    let first = &keepers.agents[0];
+    let mut rotating = RotatingAgents::start();
+    let mut third = rotating.agents.remove(2);
+    let first = &rotating.agents[0];
     let failed = run_with_pause(first, &["keys", "rotate", "--timeout", "1s"], "\"only\"", || {
         third.crash();
         first.expect_view(&["n2@chisme.test"]);
@@ -281,11 +281,11 @@ fn rotation_fails_if_a_member_crashes_before_the_last_step() {
 
 #[test]
 fn rotation_fails_if_a_member_joins_and_leaves_between_two_steps() {
-    let keepers = Keepers::start();
-    let first = &keepers.agents[0];
-    write(&keepers.file(4), &"0d".repeat(32));
+    let rotating = RotatingAgents::start();
+    let first = &rotating.agents[0];
+    write(&rotating.file(4), &"0d".repeat(32));
     let failed = run_with_pause(first, &["keys", "rotate", "--timeout", "1s"], "\"seal\"", || {
-        let mut fourth = keepers.spec(4).start_ready();
+        let mut fourth = rotating.spec(4).start_ready();
         first.expect("up", &fourth.name);
         fourth.leave();
     });
@@ -294,19 +294,19 @@ fn rotation_fails_if_a_member_joins_and_leaves_between_two_steps() {
 
 #[test]
 fn revocation_fails_if_a_member_leaves_meanwhile() {
-    let mut keepers = Keepers::start();
-    let mut third = keepers.agents.remove(2);
+    let mut rotating = RotatingAgents::start();
+    let mut third = rotating.agents.remove(2);
     let revoke = ["keys", "revoke", "--others"];
-    let failed = run_with_pause(&keepers.agents[0], &revoke, "\"only\"", || third.leave());
+    let failed = run_with_pause(&rotating.agents[0], &revoke, "\"only\"", || third.leave());
     assert!(failed.status == Some(1) && failed.stderr.contains("confirmed it: n3"), "{failed}");
 }
 
 #[test]
 fn agent_that_has_not_joined_refuses_a_rotation() {
     let (loopback, dir) = (Loopback::new(), TempDir::new().expect("a directory"));
-    let keepers = Keepers { loopback, dir, agents: Vec::new() };
-    write(&keepers.file(2), &"0d".repeat(32));
-    let alone = keepers.spec(2).start_ready();
+    let rotating = RotatingAgents { loopback, dir, agents: Vec::new() };
+    write(&rotating.file(2), &"0d".repeat(32));
+    let alone = rotating.spec(2).start_ready();
     until("it has resolved its seed", || alone.status()["unanswered"] == 1);
     let failed = alone.run(&["keys", "rotate"]);
     assert!(failed.status == Some(1) && failed.stderr.contains("no seed answers"), "{failed}");
@@ -325,30 +325,30 @@ fn error_about_a_new_cookie_does_not_quote_it() {
 
 #[test]
 fn agent_that_cannot_save_a_cookie_is_named() {
-    let keepers = Keepers::start();
+    let rotating = RotatingAgents::start();
     let cookie = "e3".repeat(32);
     let extra = Spec::plain("n4@chisme.test")
         .cookie(&"0d".repeat(32))
         .args(&["--name", "n4@chisme.test"])
-        .bind(&keepers.loopback.at(4))
-        .seeds(&[&keepers.loopback.at(1)])
+        .bind(&rotating.loopback.at(4))
+        .seeds(&[&rotating.loopback.at(1)])
         .start_ready();
     until("it has joined", || extra.view().len() == 3);
     let refused = extra.run(&["keys", "rotate"]);
     assert!(refused.status == Some(1) && refused.stderr.contains("--cookie-file"), "{refused}");
 
-    let new = keepers.dir.path().join("new");
+    let new = rotating.dir.path().join("new");
     let new = new.to_str().expect("text");
     write(Path::new(new), "abc");
     let weak = extra.run(&["keys", "rotate", "--cookie-file", new]);
     assert!(weak.succeeded() && weak.stderr.contains("can be guessed"), "{weak}");
     write(Path::new(new), &cookie);
     // The third agent finds out only when it writes.
-    fs::remove_dir_all(keepers.file(3).parent().expect("a folder")).expect("it is there");
+    fs::remove_dir_all(rotating.file(3).parent().expect("a folder")).expect("it is there");
     let rotated = extra.run(&["keys", "rotate", "--cookie-file", new]);
     let unsaved = "cannot save the new cookie, and need it before they start again: n3@chisme.test n4@chisme.test\n";
     assert!(rotated.succeeded() && rotated.stderr.contains(unsaved), "{rotated}");
-    let saved = |host| fs::read_to_string(keepers.file(host)).expect("it is there");
+    let saved = |host| fs::read_to_string(rotating.file(host)).expect("it is there");
     assert!((1..=2).all(|host| saved(host).trim_end() == cookie));
 }
 
@@ -376,16 +376,16 @@ fn cookie_file_of_two_clusters_is_not_replaced() {
 
 #[test]
 fn forgotten_member_does_not_delay_a_new_cookie() {
-    let mut keepers = Keepers::start();
-    keepers.agents[2].crash();
-    let first = &keepers.agents[0];
+    let mut rotating = RotatingAgents::start();
+    rotating.agents[2].crash();
+    let first = &rotating.agents[0];
     until("it is down", || first.view().len() == 1);
     first.run(&["forget", "n2@chisme.test"]).expect_refused(&["n2@chisme.test is not down"]);
     let stopped = first.run(&["keys", "rotate", "--timeout", "1s"]);
     assert!(stopped.stderr.contains("chisme forget"), "{stopped}");
     first.run(&["forget", "n3@chisme.test"]).expect_success();
     until("the other one has heard of it", || {
-        let members = keepers.agents[1].run(&["members"]).expect_success();
+        let members = rotating.agents[1].run(&["members"]).expect_success();
         members.lines().any(|line| line.starts_with("n3") && line.contains("left"))
     });
     first.run(&["keys", "rotate"]).expect_success();

@@ -15,8 +15,14 @@ mod harness {
     pub(crate) mod wait;
 }
 
+mod ctrl_c;
+mod fixtures;
+mod list;
 mod playground;
+mod replay;
 mod run;
+mod scenario_lookup;
+mod swarm;
 
 /// Returns the path of the program under test. It uses all processors, so this waits for the turn of the test.
 fn chisme_sim() -> &'static str {

@@ -3,5 +3,6 @@
 mod conversations;
 mod data;
 mod detection;
+mod fixtures;
 mod membership;
 mod security;

@@ -142,3 +142,18 @@ fn run_hashes_match_other_builds() {
     let is: Vec<_> = HASHES.map(|(name, seed, _)| (name, seed, hash(name, seed))).into();
     assert_eq!(is, HASHES, "now they are {is:#x?}");
 }
+
+#[test]
+fn shipped_scenario_files_parse() {
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../simulations");
+    let mut read = 0;
+    for entry in std::fs::read_dir(folder).expect("it is shipped") {
+        let path = entry.expect("it can be listed").path();
+        if path.extension().is_some_and(|extension| extension == "toml") {
+            let text = std::fs::read_to_string(&path).expect("it is text");
+            Scenario::parse("test", &text).unwrap_or_else(|error| panic!("{path:?}: {error}"));
+            read += 1;
+        }
+    }
+    assert!(read > 50, "{read} files");
+}

@@ -33,7 +33,7 @@ async fn probe(from: IpAddr, mut member: SocketAddr) -> io::Result<bool> {
     Ok(refusal.addr.is_some_and(|sender| sender.ip() == member.ip()))
 }
 
-/// `tests/networks.rs` of the repository has a router that answers for a dead host.
+/// `tests/networks/firewalls.rs` of the repository has a router that answers for a dead host.
 #[cfg(all(test, target_os = "linux"))]
 mod tests {
     use std::net::{Ipv4Addr, Ipv6Addr};

@@ -4,5 +4,6 @@ mod crash;
 mod false_accusations;
 mod freeze;
 mod killed_process;
+mod packet_loss;
 mod slow_receiver;
 mod third_party_suspicion;

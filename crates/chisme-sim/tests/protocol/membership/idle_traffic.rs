@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use chisme_proto::Counters;
-use chisme_sim::{Cluster, few_seeds, millis, secs, seeds};
+use chisme_sim::{Cluster, millis, secs, seeds};
 
 /// Length of the IPv4 and UDP headers, in bytes.
 const HEADERS: u64 = 28;
@@ -68,17 +68,5 @@ fn idle_traffic_within_300_bytes_per_second() {
     for seed in seeds(1) {
         let rate = rest(128, seed, secs(600));
         assert!(rate <= 300, "{rate} bytes of IP a second and node");
-    }
-}
-
-#[test]
-fn loss_of_30_percent_causes_no_down() {
-    for seed in few_seeds(2, 6) {
-        let mut cluster = Cluster::of(32, seed);
-        cluster.expect_complete_within(secs(5));
-        let since = cluster.now();
-        cluster.loss(0.3);
-        cluster.run_for(secs(120));
-        assert_eq!(cluster.count_kind("down", since), 0, "seed {seed}");
     }
 }

@@ -1,6 +1,5 @@
-//! Memory stays bounded when many members join and leave.
+//! The member table has a limit, and memory stays bounded when many members join and leave.
 
-use chisme_proto::Rejection;
 use chisme_sim::{Cluster, millis, secs, seeds};
 
 /// Maximum number of tombstones in a small cluster.
@@ -113,74 +112,5 @@ fn rejected_nodes_do_not_block_newcomers() {
         assert!(cluster.counters("n0").refusals > 1_024);
         cluster.start("late");
         cluster.expect_complete_within(secs(10));
-    }
-}
-
-#[test]
-fn tombstones_stay_bounded_after_merges() {
-    for seed in seeds(1) {
-        let mut cluster = Cluster::of(8, seed);
-        cluster.expect_complete_within(secs(5));
-        for round in 0..3 {
-            start_and_stop_many(&mut cluster, round, |cluster, label| cluster.leave(label));
-            cluster.isolate("n3");
-            cluster.run_for(secs(30));
-            cluster.heal();
-            cluster.expect_complete_within(secs(60));
-            let remembered = cluster.members("n3").len() - cluster.up_view("n3").len();
-            // n3 also has tombstones of members that it never saw alive.
-            let tombstones = cluster.status("n3").tombstones;
-            assert!(remembered <= tombstones, "round {round}: {remembered} of {tombstones}");
-            assert!(tombstones <= TOMBSTONES, "round {round}: {tombstones}");
-
-            // A node soon gives up members that left, also after a merge.
-            cluster.run_for(secs(20));
-            let tried = cluster.counters("n3").heal_attempts;
-            cluster.run_for(secs(60));
-            assert_eq!(cluster.counters("n3").heal_attempts, tried);
-        }
-    }
-}
-
-#[test]
-fn forgotten_member_is_accepted_again() {
-    for seed in seeds(1) {
-        let mut cluster = Cluster::new(seed);
-        for label in ["n0", "n1", "n2", "n3", "n4", "n5"] {
-            let detector = &mut cluster.setup(label).config.detector;
-            (detector.probe_period, detector.probe_timeout) = (millis(100), millis(50));
-            cluster.start(label);
-        }
-        cluster.expect_complete_within(secs(5));
-        cluster.isolate("n5");
-        cluster.run_for(secs(10));
-        for round in 0..2 {
-            start_and_stop_many(&mut cluster, round, Cluster::crash);
-        }
-        assert_eq!(cluster.member("n1", "n5"), None, "n1 has forgotten n5");
-        cluster.heal();
-        cluster.expect_complete_within(secs(60));
-        cluster.run_for(secs(10));
-        let replayed = |cluster: &Cluster| {
-            let by = |label| cluster.counters(label).rejected(Rejection::Replayed);
-            ["n0", "n1", "n2", "n3", "n4"].map(by)
-        };
-        let before = replayed(&cluster);
-        cluster.run_for(secs(60));
-        assert_eq!(replayed(&cluster), before, "datagrams of n5 are accepted");
-    }
-}
-
-/// Starts 240 nodes and stops each with `stop`.
-fn start_and_stop_many(cluster: &mut Cluster, round: u64, stop: impl Fn(&mut Cluster, &str)) {
-    for wave in 0..6 {
-        let labels: Vec<String> = (0..40).map(|i| format!("pod-{round}-{wave}-{i}")).collect();
-        labels.iter().for_each(|label| cluster.start(label));
-        cluster.run_for(millis(1_500));
-        for label in &labels {
-            stop(cluster, label);
-            cluster.run_for(millis(30));
-        }
-        cluster.run_for(secs(10));
     }
 }

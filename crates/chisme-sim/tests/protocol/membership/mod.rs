@@ -14,3 +14,4 @@ mod partition;
 mod random_faults;
 mod restart;
 mod stale_datagrams;
+mod tombstones;

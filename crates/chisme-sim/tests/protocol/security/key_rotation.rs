@@ -1,10 +1,10 @@
-//! One member changes the cookie of all others.
+//! Key rotation: one member changes the cookie of all others, or each node is reconfigured in turn.
 
 use std::collections::BTreeSet;
 
 use chisme_proto::{
-    Command, ContactResult, Cookie, KeyChange, KeyId, MemberKeys, Refusal, RequestId,
-    StretchedCookie,
+    ClusterName, Command, ContactResult, Cookie, KeyChange, KeyId, KeyRing, MemberKeys, Refusal,
+    RequestId, StretchedCookie,
 };
 use chisme_sim::{Cluster, few_seeds, keys, micros, millis, secs, seeds};
 
@@ -284,4 +284,33 @@ fn key_requests_do_not_shorten_each_other() {
     cluster.run_for(secs(1));
     let members = cluster.keys("n0", RequestId(0)).expect("an answer");
     assert!(members.len() == 4 && members.iter().all(|member| member.report.is_some()));
+}
+
+/// The members change to a new cookie in turn. Then each reads a configuration without the old cookie.
+#[test]
+fn cookie_change_loses_no_member() {
+    for seed in seeds(5) {
+        let mut cluster = Cluster::of(5, seed);
+        cluster.expect_complete_within(secs(5));
+        let since = cluster.now();
+        let cluster_name = ClusterName::default();
+        let stretch = |digits: &str| {
+            StretchedCookie::stretch(&Cookie::new(&digits.repeat(32)).expect("a cookie"))
+        };
+        let (old, new) = (stretch("c0"), stretch("e3"));
+        for label in cluster.running() {
+            let keys = KeyRing::new(&old, &cluster_name).accepting(&new);
+            cluster.command(&label, Command::SetKeys(keys));
+        }
+        for label in cluster.running() {
+            for _ in 0..2 {
+                let keys = KeyRing::new(&new, &cluster_name);
+                cluster.command(&label, Command::SetKeys(keys));
+                cluster.run_for(secs(15));
+            }
+        }
+        cluster.assert_complete();
+        cluster.assert_quiet(since, &[]);
+        assert_eq!(cluster.status("n0").keys.len(), 2, "the old key is not revoked");
+    }
 }

@@ -1,4 +1,10 @@
 //! Each injected fault has its effect, and leaves other nodes alone.
 
+mod attacks;
+mod clocks;
+mod dns;
+mod fixtures;
 mod lifecycle;
 mod links;
+mod partitions;
+mod processes;

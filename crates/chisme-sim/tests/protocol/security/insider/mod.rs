@@ -4,3 +4,4 @@ mod forged_identities;
 mod forged_suspicions;
 mod forger;
 mod malformed_datagrams;
+mod request_floods;

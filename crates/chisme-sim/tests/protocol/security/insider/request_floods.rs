@@ -1,0 +1,96 @@
+//! A member that has the cookie floods others with anti-entropy and record requests.
+
+use chisme_sim::{Cluster, millis, secs};
+use sha2::{Digest as _, Sha256};
+
+use super::forger::{BODY, DIGEST, Forger, cluster_with_forger, section, sections};
+
+/// Returns the number of Record datagrams from `n0` to the forger since index `from`.
+fn records_drawn(cluster: &Cluster, from: usize, forger: &Forger) -> usize {
+    let of_n0 = cluster.address("n0");
+    let drawn = cluster.recorded()[from..].iter();
+    drawn.filter(|d| d.from == of_n0 && d.to == forger.from && d.bytes[1] == RECORD).count()
+}
+
+const SWIM: u8 = 6;
+
+const SYNC: u8 = 0x40;
+
+const RECORD: u8 = 0x60;
+
+/// Returns a request for five of the six fragments of n4's record.
+fn ask_for_n4(cluster: &Cluster) -> Vec<u8> {
+    // No announcements, no parts, one request.
+    let mut ask = vec![0, 0, 1];
+    ask.extend_from_slice(&Sha256::digest("n4@sim")[..16]);
+    ask.extend_from_slice(&cluster.session("n4").to_u64().to_be_bytes());
+    ask.extend_from_slice(&[1, 0x1f]);
+    ask
+}
+
+#[test]
+fn record_requests_are_rate_limited() {
+    let (mut cluster, mut forger, _) = cluster_with_forger(1);
+    cluster.freeze("mad");
+    let receiver = cluster.session("n0").to_u64().to_be_bytes();
+    // Request fragments of the large record of n4 once, and then a hundred times at the same time.
+    let ask = ask_for_n4(&cluster);
+    let mut flood = |cluster: &mut Cluster, times: usize| {
+        let from = cluster.recorded().len();
+        for _ in 0..times {
+            let body = [forger.sender.clone(), section(BODY, &ask)].concat();
+            let forged = forger.seal(RECORD, &receiver, &body);
+            cluster.inject(forger.from, "n0", &forged);
+        }
+        cluster.run_for(millis(10));
+        records_drawn(cluster, from, &forger)
+    };
+    assert_eq!(flood(&mut cluster, 1), 5, "five of its six fragments");
+    let drawn = flood(&mut cluster, 100);
+    assert!((1..=140).contains(&drawn), "{drawn} fragments");
+    let limited = cluster.counters("n0").record_fragments_limited;
+    assert!(limited > 300, "{limited} withheld, {drawn} sent");
+}
+
+#[test]
+fn empty_page_is_answered_with_missing_members() {
+    let (mut cluster, mut forger, _) = cluster_with_forger(1);
+    cluster.freeze("mad");
+    let receiver = cluster.session("n0").to_u64().to_be_bytes();
+    let is_answered = |cluster: &mut Cluster, forger: &mut Forger, buckets: &[u8]| {
+        let from = cluster.recorded().len();
+        // An empty page that covers all name hashes in these buckets.
+        let page = [&[2], buckets, &[0], &[0xff; 16], &[1, 0, 0]].concat();
+        let body = [forger.sender.clone(), section(BODY, &page)].concat();
+        let forged = forger.seal(SYNC, &receiver, &body);
+        cluster.inject(forger.from, "n0", &forged);
+        cluster.run_for(millis(5));
+        let mut drawn = cluster.recorded()[from..].iter().filter(|d| d.to == forger.from);
+        drawn.any(|d| d.bytes[1] == SYNC && sections(d)[1][3] == 2)
+    };
+    // One word of 64 bits.
+    let all = [&[1, 253][..], &[0xff; 8]].concat();
+    assert!(is_answered(&mut cluster, &mut forger, &all));
+    assert!(!is_answered(&mut cluster, &mut forger, &[1, 0]), "the page covers no bucket");
+}
+
+#[test]
+fn fruitless_syncs_become_rare() {
+    let mut comparisons = 0;
+    for seed in 0..100 {
+        let (mut cluster, mut forger, _) = cluster_with_forger(seed);
+        cluster.run_for(secs(15));
+        let receiver = cluster.session("n0").to_u64().to_be_bytes();
+        let before = cluster.counters("n0").sync_comparisons;
+        // A peer sends a different digest eight times in two seconds.
+        for _ in 0..8 {
+            let gossip = [section(BODY, &[6]), section(DIGEST, &[7])].concat();
+            let forged = forger.seal(SWIM, &receiver, &[forger.sender.clone(), gossip].concat());
+            cluster.inject(forger.from, "n0", &forged);
+            cluster.run_for(millis(260));
+        }
+        comparisons += cluster.counters("n0").sync_comparisons - before;
+    }
+    // A regular comparison may fall into these two seconds.
+    assert!((100..=400).contains(&comparisons), "{comparisons} syncs in a hundred runs");
+}

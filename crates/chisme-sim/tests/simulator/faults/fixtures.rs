@@ -1,0 +1,65 @@
+//! Small clusters, and the counters by which the tests observe a fault.
+
+use std::time::Duration;
+
+use chisme_proto::{Counters, Rejection};
+use chisme_sim::{Cluster, millis};
+
+/// Longer than the latency of a network without faults.
+pub(crate) const MAX_LATENCY: Duration = millis(5);
+
+/// Longer than the timeout of a ping command.
+const PING: Duration = millis(1_500);
+
+/// Forms a cluster of two nodes, so that each receives datagrams only from the other.
+pub(crate) fn cluster_of_two(seed: u64) -> Cluster {
+    Cluster::builder().nodes(2).seed(seed).formed()
+}
+
+pub(crate) fn cluster_of(nodes: usize, seed: u64) -> Cluster {
+    Cluster::builder().nodes(nodes).seed(seed).formed()
+}
+
+/// Runs for `time` and returns the increase of a counter.
+pub(crate) fn growth(
+    cluster: &mut Cluster,
+    label: &str,
+    time: Duration,
+    counter: impl Fn(&Counters) -> u64,
+) -> u64 {
+    let before = counter(&cluster.counters(label));
+    cluster.run_for(time);
+    counter(&cluster.counters(label)) - before
+}
+
+pub(crate) fn received(counters: &Counters) -> u64 {
+    counters.datagrams_received
+}
+
+pub(crate) fn rejected(counters: &Counters) -> u64 {
+    counters.rejections().map(|(_, n)| n).sum()
+}
+
+pub(crate) fn replayed(counters: &Counters) -> u64 {
+    counters.rejected(Rejection::Replayed)
+}
+
+/// Lets each node ping all others. Returns the nodes that answered, for each node.
+pub(crate) fn reached(cluster: &mut Cluster, nodes: usize) -> Vec<Vec<usize>> {
+    let label = |node: usize| format!("n{node}");
+    let mut asked = Vec::new();
+    for from in 0..nodes {
+        for to in (0..nodes).filter(|&to| to != from) {
+            asked.push((from, to, cluster.ping(&label(from), &label(to))));
+        }
+    }
+    cluster.run_for(PING);
+    let mut reached = vec![Vec::new(); nodes];
+    for (from, to, request) in asked {
+        let ponged = &cluster.log(&label(from)).ponged;
+        if ponged.iter().any(|(asked, rtt)| *asked == request && rtt.is_some()) {
+            reached[from].push(to);
+        }
+    }
+    reached
+}

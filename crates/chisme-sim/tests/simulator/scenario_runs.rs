@@ -1,0 +1,130 @@
+//! A run does what its scenario file says.
+
+use std::collections::BTreeMap;
+
+use chisme_sim::outcome::{ProcessState, Seen, Verdict};
+use chisme_sim::scenario::Scenario;
+use chisme_sim::{Live, run, secs};
+
+use super::fixtures::{SPLIT, refused, scenario};
+
+#[test]
+fn scenario_run_is_deterministic() {
+    let scenario = scenario(SPLIT);
+    let runs = [7, 7, 8].map(|seed| run(&scenario, &BTreeMap::new(), seed));
+    assert_eq!(runs[0].verdict, Verdict::Passed);
+    assert_eq!(runs[0].hash, runs[1].hash);
+    assert_ne!(runs[0].hash, runs[2].hash);
+}
+
+#[test]
+fn fault_ends_with_its_last_node() {
+    for (fault, state) in [
+        ("leave = { nodes = 'first(3)', every = '500ms' }", ProcessState::Left),
+        ("rolling_restart = { nodes = 'first(3)', every = '4s' }", ProcessState::Running),
+    ] {
+        let text = SPLIT.replace("for = \"20s\"\ncut = { off = \"half\" }", fault);
+        let mut live = Live::new(&scenario(&text), 7).expect("valid");
+        let processes = live.advance_to(secs(40)).processes;
+        let last = processes.iter().rfind(|one| one.to == state).expect("it happened").at;
+        let end = live.faults()[0].to.expect("it has ended").as_secs_f64();
+        // A node needs a moment to leave.
+        assert!((end..end + 1.5).contains(&(last + 1e-6)), "{fault}: {end}, {last}");
+    }
+}
+
+#[test]
+fn acquainted_nodes_start_with_full_views() {
+    let text = SPLIT.replace("count = 8", "count = 8\nacquainted = true");
+    for detector in ["chisme", "baseline"] {
+        let scenario = scenario(&format!("detector = '{detector}'\n{text}"));
+        let outcome = run(&scenario, &BTreeMap::new(), 3);
+        if detector == "chisme" {
+            assert_eq!(outcome.verdict, Verdict::Passed);
+        }
+        assert_eq!(outcome.figures.formed, None, "nothing was to be formed");
+        let mut live = Live::new(&scenario, 3).expect("valid");
+        let changes = live.advance_to(secs(0)).changes;
+        let seen = changes.iter().filter(|change| change.to == Seen::Alive).count();
+        assert_eq!(seen, 8 * 7, "{detector}: all views are complete at the start");
+        let changes = live.advance_to(secs(24)).changes;
+        let downs = changes.iter().filter(|change| change.to == Seen::Down).count();
+        assert_eq!(downs, 2 * 4 * 4, "{detector}: each half sees only itself");
+    }
+    let said = "acquainted = true\nspread = '1s'";
+    refused(&text.replace("acquainted = true", said), ["line 9, nodes.spread", "acquainted"]);
+    let said = "acquainted = true\nformed_within = '1s'";
+    refused(&text.replace("acquainted = true", said), ["nodes.formed_within", "acquainted"]);
+    for (place, names) in [
+        ("[expect]\n", "line 16, expect.formed_within"),
+        ("[[target]]\nexpect.", "line 16, target.0.expect.formed_within"),
+    ] {
+        let text = format!("{text}\n{place}formed_within = '1s'");
+        refused(&text, [names, "acquainted"]);
+    }
+}
+
+#[test]
+fn faults_begin_in_a_cluster_of_the_given_age() {
+    let text = SPLIT.replace("count = 8", "count = 8\nage = '10m'");
+    let outcome = run(&scenario(&text), &BTreeMap::new(), 1);
+    assert_eq!(outcome.verdict, Verdict::Passed);
+    let formed = outcome.figures.formed.expect("it has formed");
+    let begin = Live::new(&scenario(&text), 1).expect("valid").start().as_secs_f64();
+    assert!(formed < 60.0 && (begin - formed - 600.0).abs() < 1.0, "{formed}, {begin}");
+}
+
+#[test]
+fn hosts_exchange_their_addresses_in_subnets() {
+    let subnets = "[[subnet]]\nname = 'lan'\nnodes = 'node[0..7]'\n\
+                   [[subnet]]\nname = 'vpn'\nnodes = 'node[2..5]'\ndefault_route = true\n\
+                   [[subnet]]\nname = 'container'\nnodes = 'node[7]'\n\
+                   nat = { outside = 'lan', publish = true }\n";
+    let swap = "restart = { nodes = 'node[1..4]+node[7]', swap_addresses = true }";
+    let text = SPLIT.replace("cut = { off = \"half\" }", swap);
+    let text = format!("{text}\n{subnets}");
+    let outcome = run(&scenario(&text), &BTreeMap::new(), 1);
+    assert_eq!(outcome.verdict, Verdict::Passed);
+}
+
+#[test]
+fn members_that_come_back_are_counted() {
+    let twice = "freeze = 'node[3]'\nagain = { times = 1, pause = '30s' }";
+    let text = SPLIT.replace("cut = { off = \"half\" }", twice);
+    let text = format!("{text}\n[expect]\nrevivals = 13\nflaps = 6\npeak_per_second = 1");
+    let outcome = run(&scenario(&text), &BTreeMap::new(), 1);
+    // Each of the seven others declares it down twice.
+    assert_eq!((outcome.figures.revivals, outcome.figures.flaps), (14, 7));
+    let cause = outcome.verdict.cause().unwrap_or_default();
+    for missed in ["revivals is 14, not", "flaps is 7, not", "peak_per_second is "] {
+        assert!(cause.contains(missed), "{cause}");
+    }
+}
+
+#[test]
+fn run_without_survivors_is_invalid() {
+    let crash = |nodes: &str| format!("crash = '{nodes}'\n");
+    let text = SPLIT.replace("for = \"20s\"\ncut = { off = \"half\" }\n", &crash("node[0..4]"));
+    let outcome = |text: &str| run(&scenario(text), &BTreeMap::new(), 1);
+    let verdict = outcome(&format!("{text}[[fault]]\nat = '9s'\n{}", crash("node[4..7]"))).verdict;
+    assert_eq!(verdict, Verdict::Passed, "one node is left");
+    let verdict = outcome(&format!("{text}[[fault]]\nat = '9s'\n{}", crash("node[4..8]"))).verdict;
+    let cause = verdict.cause().unwrap_or_default();
+    assert!(matches!(verdict, Verdict::Harness(_)) && cause.contains("nobody runs"), "{verdict:?}");
+}
+
+#[test]
+fn fault_repeats_as_often_as_configured() {
+    let with = |more: &str| Scenario::parse("test", &format!("{SPLIT}{more}\n"));
+    let scenario = with("again = { times = 2, pause = '3s' }").expect("it is right");
+    let begins: Vec<u64> = scenario.faults.iter().map(|fault| fault.at.as_secs()).collect();
+    assert_eq!(begins, [5, 28, 51]);
+    let endless = SPLIT.replace("for = \"20s\"", "again = { times = 1, pause = '1s' }");
+    let error = Scenario::parse("test", &endless).expect_err("it never ends").to_string();
+    assert!(error.contains("`for`"), "{error}");
+    assert!(with("again = { times = 1001, pause = '1s' }").is_err());
+    let attack = "attack = { nodes = 'all', kind = 'flood', rate = 1 }";
+    let endless = SPLIT.replace("for = \"20s\"", "").replace("cut = { off = \"half\" }", attack);
+    let error = Scenario::parse("test", &endless).expect_err("it never ends").to_string();
+    assert!(error.contains("an attack must end"), "{error}");
+}

@@ -1,0 +1,38 @@
+//! The status page of an agent, in a real browser.
+
+use serde_json::Value;
+
+use crate::harness::{Browser, Net, Spec, until};
+
+#[test]
+fn page_shows_a_partition_while_it_lasts() {
+    let Some(net) = Net::build(4) else { return };
+    let spec = |number: u8| {
+        let host = net.host(number);
+        let spec = Spec::named(&format!("n{number}")).on(host).bind(&format!("{}:4747", host.ip()));
+        spec.seeds(&["10.77.0.1:4747"]).args(&["--http", "127.0.0.1:4780", "--preset", "fast"])
+    };
+    let agents = [1, 2, 3].map(|number| spec(number).start_ready());
+    agents[0].expect_view(&["n2@chisme.test", "n3@chisme.test"]);
+    let shell = net.host(1).command("sh");
+    let Some(mut browser) = Browser::open(shell, "http://127.0.0.1:4780/") else { return };
+    browser.expect("n2@chisme.test");
+    browser.expect("n1@chisme.test (this node)");
+    let has_alert = |browser: &mut Browser, text: &str| {
+        let alerts = browser.ask("document.getElementById('alerts').textContent");
+        alerts.as_str().expect("text").contains(text)
+    };
+    let stranger = spec(4).cookie("a cookie of another cluster").start();
+    until("the page marks the wrong cookie", || {
+        has_alert(&mut browser, "10.77.0.4 failed authentication (unknown_key): different cookie")
+    });
+    drop(stranger);
+    net.partition(&[1], &[2, 3]);
+    let is_marked = |browser: &mut Browser| has_alert(browser, "no member answers this node");
+    until("the page marks it", || is_marked(&mut browser));
+    browser.expect("n2@chisme.test is down");
+    net.heal();
+    browser.expect("a member answers this node again");
+    until("the mark is gone", || !is_marked(&mut browser));
+    assert_eq!(browser.errors(), [Value::Null; 0]);
+}

@@ -1,0 +1,75 @@
+//! A frozen process is suspect, and later down. A short pause changes nothing.
+
+use std::time::Instant;
+
+use crate::harness::{Cluster, Dns, Net, secs, whenever_until};
+
+/// Its host lives, and the others ask that.
+#[test]
+fn frozen_node_stays_suspect_for_8_seconds() {
+    let Some(net) = Net::build(5) else { return };
+    let dns = Dns::start(&net);
+    let cluster = Cluster::complete_from_dns(&net, &dns, 5);
+    let sleeper = cluster[4].name.clone();
+
+    let marks = cluster.marks();
+    // Each member first learns that the host answers. If an answer is lost, it asks again after five seconds.
+    whenever_until("nobody is down", secs(12), || cluster.is_unchanged_since(&marks));
+    cluster[4].freeze();
+    cluster.expect_all("suspect", &sleeper, &marks);
+    let members = cluster[1].run(&["members"]).expect_success();
+    let is_suspect = |line: &str| line.starts_with(&sleeper) && line.contains("suspect");
+    assert!(members.lines().any(is_suspect), "{members}");
+    cluster[4].thaw();
+    cluster.expect_all("recovered", &sleeper, &marks);
+    whenever_until("nobody is down", secs(3), || cluster.is_unchanged_since(&marks));
+
+    // A slow machine can only make this take longer.
+    let frozen = Instant::now();
+    cluster[4].freeze();
+    cluster.expect_all("down", &sleeper, &marks);
+    for number in [1, 2, 3, 5] {
+        let down = cluster[number].when("down", &sleeper, 0).expect("it was printed");
+        assert!(down > frozen + secs(8), "n{number} waited for only {:?}", down - frozen);
+    }
+}
+
+#[test]
+fn frozen_node_behind_firewall_is_down_until_it_resumes() {
+    let Some(net) = Net::build(5) else { return };
+    net.host(4).nft(
+        "add table inet f; add chain inet f in { type filter hook input priority 0; }; \
+         add rule inet f in udp dport 4746 drop",
+    );
+    let dns = Dns::start(&net);
+    let cluster = Cluster::complete_from_dns(&net, &dns, 5);
+    let sleeper = cluster[4].name.clone();
+
+    let marks = cluster.marks();
+    cluster[4].freeze();
+    cluster.expect_dead_host(&sleeper, &marks);
+    cluster[4].thaw();
+    let names = cluster.names();
+    cluster.expect_views(&names);
+    for (name, changes) in cluster.changes_since(&marks) {
+        if name == sleeper {
+            assert_eq!(changes, [""; 0], "the view of the frozen node did not change");
+        } else {
+            assert_eq!(changes, [format!("down {sleeper}"), format!("up {sleeper}")], "{name}");
+        }
+    }
+}
+
+#[test]
+fn short_freeze_changes_nothing() {
+    let Some(net) = Net::build(4) else { return };
+    let dns = Dns::start(&net);
+    let cluster = Cluster::complete_from_dns(&net, &dns, 4);
+    let marks = cluster.marks();
+    for _ in 0..3 {
+        cluster[2].freeze();
+        whenever_until("nobody is down", secs(1), || cluster.is_unchanged_since(&marks));
+        cluster[2].thaw();
+        whenever_until("nobody is down", secs(2), || cluster.is_unchanged_since(&marks));
+    }
+}

@@ -1,0 +1,72 @@
+//! Agents with services, and a web server, for the tests of this folder.
+
+use std::path::Path;
+
+use serde_json::{Value, json};
+
+use crate::harness::cli::chisme_json;
+use crate::harness::http::Api;
+use crate::harness::{Agent, Loopback, Spec};
+
+/// An agent in a runtime directory that outlives it.
+pub(crate) struct AgentFixture {
+    pub(crate) loopback: Loopback,
+    pub(crate) dir: tempfile::TempDir,
+}
+
+impl AgentFixture {
+    pub(crate) fn new() -> Self {
+        Self { loopback: Loopback::new(), dir: tempfile::tempdir().expect("made") }
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        self.dir.path()
+    }
+
+    pub(crate) fn start(&self, more: &[&str]) -> Agent {
+        let spec = Spec::named("n1").bind(&self.loopback.at(1)).no_seeds();
+        spec.runtime_dir(self.path()).args(more).start_ready()
+    }
+
+    /// Returns the names of the agent's services with their states and versions.
+    pub(crate) fn services(&self) -> Vec<String> {
+        let rows = chisme_json(self.path(), &["services", "--json"]);
+        let rows = rows.as_array().expect("a list").iter();
+        let text = |value: &Value| value.as_str().expect("text").to_owned();
+        let line = |row: &Value| {
+            let service = &row["service"];
+            [&service["name"], &service["status"], &service["version"]].map(text).join(" ")
+        };
+        rows.map(|row| line(row).trim_end().to_owned()).collect()
+    }
+
+    pub(crate) fn has(&self, services: &[&str]) -> bool {
+        self.services() == services
+    }
+}
+
+/// Returns the arguments of a web server in Python at a port of 127.0.0.1.
+pub(crate) fn web(port: &str) -> [&str; 6] {
+    ["python3", "-m", "http.server", "--bind", "127.0.0.1", port]
+}
+
+/// Starts agents with the API at port 4780 of their addresses. Each registers its API as the service `agent`.
+pub(crate) fn agents(loopback: &Loopback, count: u8) -> Vec<Agent> {
+    let mut agents = Vec::new();
+    for number in 1..=count {
+        let http = format!("{}:4780", loopback.ip(number));
+        let spec = Spec::named(&format!("n{number}")).bind(&loopback.at(number));
+        agents.push(spec.seeds(&[&loopback.at(1)]).args(&["--http", &http]).start());
+    }
+    for agent in &mut agents {
+        agent.expect_ready();
+        put(agent, "/v1/services/agent", &json!({ "port": 4780 }));
+    }
+    agents
+}
+
+#[track_caller]
+pub(crate) fn put(agent: &Agent, path: &str, body: &Value) {
+    let answer = Api::of(agent.dir()).send("PUT", path, "", &body.to_string());
+    assert_eq!(answer.status, 200, "{answer:?}");
+}

@@ -1,0 +1,100 @@
+//! Prometheus and VictoriaMetrics discover agents and services as scrape targets.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::TcpStream;
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use super::fixtures::{agents, put};
+use crate::harness::http::Api;
+use crate::harness::wait::until_some;
+use crate::harness::{Loopback, Program, needs, until};
+
+/// Returns the labels of the targets that a program scrapes, by their addresses.
+fn targets(program: &Api) -> BTreeMap<String, Value> {
+    let answer = program.get("/api/v1/targets?state=active");
+    let mut targets = BTreeMap::new();
+    if answer.status != 200 {
+        // Prometheus listens before it is ready.
+        return targets;
+    }
+    let answer = answer.json();
+    for target in answer["data"]["activeTargets"].as_array().expect("a list") {
+        if target["health"] == "up" {
+            let addr = target["labels"]["instance"].as_str().expect("text");
+            targets.insert(addr.to_owned(), target["labels"].clone());
+        }
+    }
+    targets
+}
+
+/// Runs a program with the recipe of the guide that contains `way`. It has to find five agents, and to drop one that crashes.
+/// In its arguments, DIR stands for a directory and ADDR for its address. Returns the labels of the second agent.
+#[track_caller]
+fn follow_agents(program: &Path, way: &str, arguments: &[&str]) -> Value {
+    let loopback = Loopback::new();
+    let mut agents = agents(&loopback, 5);
+    put(&agents[1], "/v1/tags", &json!({ "zone": "eu-1" }));
+
+    let guide = concat!(env!("CARGO_MANIFEST_DIR"), "/README.md");
+    let guide = std::fs::read_to_string(guide).expect("the guide");
+    let mut recipes = guide.split("```yaml\n").skip(1).filter_map(|text| text.split("```").next());
+    let recipe = recipes.find(|text| text.contains(way)).expect("a recipe");
+    let recipe = recipe.replace("127.0.0.1", &loopback.ip(1).to_string()).replace("5s", "1s");
+    let dir = TempDir::new().expect("made");
+    let settings = format!("global: {{scrape_interval: 1s, scrape_timeout: 1s}}\n{recipe}");
+    std::fs::write(dir.path().join("scrape.yml"), settings).expect("written");
+    let addr = format!("{}:9090", loopback.ip(9));
+    let mut command = Command::new(program);
+    for argument in arguments {
+        let argument = argument.replace("DIR", dir.path().to_str().expect("text"));
+        command.arg(argument.replace("ADDR", &addr));
+    }
+    let _running = Program::start(&mut command);
+    until("the program listens", || TcpStream::connect(&addr).is_ok());
+    let program = Api::Tcp(addr);
+
+    let expect = |last: u8| {
+        let wanted: BTreeSet<_> =
+            (1..=last).map(|number| format!("{}:4780", loopback.ip(number))).collect();
+        until_some(&format!("{wanted:?} are scraped"), || {
+            let targets = targets(&program);
+            targets.keys().eq(&wanted).then_some(targets)
+        })
+    };
+    let labels = expect(5).remove(&format!("{}:4780", loopback.ip(2)));
+    agents[4].crash();
+    expect(4);
+    labels.expect("it is scraped")
+}
+
+#[test]
+fn prometheus_follows_agents() {
+    let Some(program) = needs::tool("prometheus") else { return };
+    let arguments = [
+        "--config.file=DIR/scrape.yml",
+        "--storage.tsdb.path=DIR/data",
+        "--web.listen-address=ADDR",
+    ];
+    let labels = follow_agents(&program, "http_sd_configs", &arguments);
+    assert_eq!((&labels["job"], &labels["zone"]), (&json!("agent"), &json!("eu-1")));
+}
+
+/// Debian's Prometheus is built without `consul_sd_configs`. VictoriaMetrics has the same setting.
+#[test]
+fn victoria_metrics_follows_agents_as_in_consul() {
+    let Some(program) = needs::tool("victoria-metrics") else { return };
+    let arguments = [
+        "-promscrape.config=DIR/scrape.yml",
+        // It takes the interval from the command line, and refuses `refresh_interval` otherwise.
+        "-promscrape.config.strictParse=false",
+        "-promscrape.consulSDCheckInterval=1s",
+        "-storageDataPath=DIR/data",
+        "-httpListenAddr=ADDR",
+    ];
+    let labels = follow_agents(&program, "consul_sd_configs", &arguments);
+    assert_eq!(labels["job"], "agent");
+}

@@ -1,0 +1,182 @@
+//! Programs register services through the HTTP API, with a lease or as owners.
+
+use std::fs;
+use std::time::Instant;
+
+use rustix::process::Signal;
+use serde_json::{Value, json};
+
+use super::fixtures::AgentFixture;
+use crate::harness::cli::start;
+use crate::harness::http::Api;
+use crate::harness::http_agent::{SIDECAR, agent, sidecar};
+use crate::harness::{Loopback, Spec, chisme, secs, turn, until};
+
+/// Registers by lease, and stops to renew it.
+#[test]
+fn service_ends_with_its_lease() {
+    let loopback = Loopback::new();
+    let (n1, api) = agent(&loopback, 1, &["--http-write", "true"]);
+    let (n2, other) = agent(&loopback, 2, &[]);
+    n1.expect("up", &n2.name);
+    let count = |api: &Api| api.get("/v1/instances/job").json().as_array().map(Vec::len);
+    let put = |offer: &str| api.send("PUT", "/v1/services/job", "", offer).status;
+    assert_eq!(put(r#"{"port": 80, "ttl": "1h"}"#), 200);
+    until("the service is found on the other node", || count(&other) == Some(1));
+    assert_eq!(put(r#"{"port": 81, "ttl": "1h"}"#), 409);
+
+    let short_lease = r#"{"port": 80, "ttl": "2s"}"#;
+    assert_eq!(put(short_lease), 200);
+    std::thread::sleep(secs(1));
+    let renewed = Instant::now();
+    assert_eq!(put(short_lease), 200);
+    until("the service is gone", || count(&api) == Some(0));
+    // A slow machine can only make this take longer.
+    assert!(renewed.elapsed() >= secs(2), "the lease counts from its renewal");
+    until("the service is gone from the other node", || count(&other) == Some(0));
+}
+
+/// Programs with the same service, one of which dies without a word.
+#[test]
+fn service_ends_with_its_last_owner() {
+    let loopback = Loopback::new();
+    let (n1, _) = agent(&loopback, 1, &[]);
+    let api = Api::of(n1.dir());
+    let send = |method: &str, owner: &str, body: &str| {
+        api.send(method, &format!("/v1/services/job?owner={owner}"), "", body).status
+    };
+    let status = || api.get("/v1/services").json()[0]["service"]["status"].clone();
+    let (offer, drain) = (r#"{"port": 80, "ttl": "1h"}"#, r#"{"status": "draining"}"#);
+    assert_eq!(send("PUT", "a", offer), 200);
+    assert_eq!(send("PATCH", "a", drain), 200);
+    assert_eq!(send("PUT", "b", offer), 200);
+    assert_eq!(status(), "running", "a does not delay its successor");
+    assert_eq!(send("PATCH", "b", drain), 409);
+    assert_eq!(send("DELETE", "c", ""), 409);
+    assert_eq!(send("DELETE", "a", ""), 200);
+    assert_eq!(status(), "running");
+    assert_eq!(send("PATCH", "b", drain), 200);
+    assert_eq!(status(), "draining");
+    assert_eq!(send("DELETE", "b", ""), 200);
+    assert_eq!(status(), Value::Null);
+}
+
+#[test]
+fn second_program_leaves_service_of_first() {
+    let loopback = Loopback::new();
+    let (n1, api) = agent(&loopback, 1, &[]);
+    let status = || api.get("/v1/services").json()[0]["service"]["status"].clone();
+    let serve = ["python3", "-m", "http.server", "--bind", "127.0.0.1", "19044"];
+    let serve = [&["run", "--service", "web:19044", "--"], &serve[..]].concat();
+    let mut first = start(n1.dir(), &serve);
+    until("it runs", || status() == "running");
+
+    let mut refused = start(
+        n1.dir(),
+        &["run", "--service", "web:19045", "--", "python3", "-m", "http.server", "0"],
+    );
+    refused.expect("web is not registered: a program at port 19044");
+    refused.signal(Signal::TERM);
+    refused.expect_end();
+    assert_eq!(status(), "running");
+
+    let mut same_port = start(n1.dir(), &serve);
+    same_port.expect("Address already in use");
+    assert_eq!(same_port.expect_end(), Some(1));
+    assert_eq!(status(), "running");
+
+    first.signal(Signal::TERM);
+    first.expect_end();
+    assert_eq!(status(), Value::Null);
+}
+
+#[test]
+fn service_returns_to_restarted_agent() {
+    let loopback = Loopback::new();
+    let dir = tempfile::tempdir().expect("made");
+    let start_agent = |number: u8| {
+        let spec = Spec::named(&format!("n{number}")).bind(&loopback.at(number)).no_seeds();
+        spec.runtime_dir(dir.path()).start_ready()
+    };
+    let is_registered = || {
+        let services = chisme(dir.path(), &["services", "--node", "n1"]).expect_success();
+        services.contains("job")
+    };
+    let mut n1 = start_agent(1);
+    let hold = start(dir.path(), &["services", "register", "job", "--port", "80", "--hold"]);
+    until("it is registered", is_registered);
+    let _n2 = start_agent(2);
+    n1.crash();
+    hold.expect("job is not registered: no agent");
+    let _n1 = start_agent(1);
+    until("it is registered again", is_registered);
+}
+
+#[test]
+fn failing_service_leaves_full_record() {
+    let loopback = Loopback::new();
+    let (n1, _) = agent(&loopback, 1, &[]);
+    let api = Api::of(n1.dir());
+    let status = || api.get("/v1/services").json()[0]["service"]["status"].clone();
+    let works = tempfile::NamedTempFile::new().expect("made").into_temp_path();
+    let check = json!({ "target": format!("exec:test -e {}", works.display()) });
+    let offer = json!({ "port": 80, "check": check }).to_string();
+    assert_eq!(api.send("PUT", "/v1/services/job", "", &offer).status, 200);
+    until("it runs", || status() == "running");
+    // Tags fill the record, so it has no room for the reason.
+    let (mut tags, mut size) = (0, 4096);
+    while size > 0 {
+        let tag = json!({ format!("t{tags}"): "x".repeat(size) }).to_string();
+        match api.send("PATCH", "/v1/tags", "", &tag).status {
+            200 => tags += 1,
+            _ => size /= 2,
+        }
+    }
+    works.close().expect("removed");
+    until("the check takes it out", || status() == "failing");
+}
+
+#[test]
+fn python_service_is_found_and_gone_after_its_death() {
+    let loopback = Loopback::new();
+    let (n1, api) = agent(&loopback, 1, &["--http-write", "true"]);
+    let (n2, other) = agent(&loopback, 2, &["--http-write", "true"]);
+    n1.expect("up", &n2.name);
+    assert!(std::fs::read_to_string(SIDECAR).expect("the example").lines().count() < 40);
+    let (first, second) = (sidecar(&api, 19041), sidecar(&other, 19042));
+    first.expect("hello from 19042");
+    second.expect("hello from 19041");
+    let instances = |api: &Api| api.get("/v1/instances/hello").json().as_array().map(Vec::len);
+    until("all nodes have both instances", || {
+        (instances(&api), instances(&other)) == (Some(2), Some(2))
+    });
+    drop(first);
+    let lines = second.lines().len();
+    until("it is gone from all nodes", || {
+        (instances(&api), instances(&other)) == (Some(1), Some(1))
+    });
+    until("the other instance goes on", || second.lines().len() > lines + 3);
+}
+
+/// Each change has its own copy of all services. The events must not keep these copies.
+#[test]
+fn many_registrations_take_little_memory() {
+    turn::take();
+    let place = AgentFixture::new();
+    let agent = place.start(&[]);
+    let api = Api::of(place.path());
+    let private_kib = || {
+        let status = fs::read_to_string(format!("/proc/{}/status", agent.pid().as_raw_pid()));
+        let status = status.expect("it runs");
+        let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"));
+        let size = line.expect("Linux").trim().trim_end_matches(" kB");
+        size.parse::<u64>().expect("a number")
+    };
+    let before = private_kib();
+    for number in 0..600 {
+        let path = format!("/v1/services/s{number}");
+        assert_eq!(api.send("PUT", &path, "", r#"{"port": 80}"#).status, 200);
+    }
+    let more = private_kib() - before;
+    assert!(more < 10_000, "{more} KiB");
+}

@@ -1,0 +1,66 @@
+//! A command on a pseudo-terminal.
+
+use std::io::Write;
+use std::process::{Child, ChildStdin, Command, Stdio};
+
+use tempfile::NamedTempFile;
+
+use super::Agent;
+use super::wait::until_some;
+
+/// A command on a terminal of its own.
+pub(crate) struct Terminal {
+    process: Child,
+    keys: ChildStdin,
+    /// What has appeared there.
+    screen: NamedTempFile,
+}
+
+impl Terminal {
+    /// Runs a shell command for an agent. `script` gives it a terminal, and writes what appears there to a file.
+    pub(crate) fn run(command: &str, agent: &Agent) -> Self {
+        let screen = NamedTempFile::new().expect("made");
+        let mut process = Command::new("script")
+            .args(["--quiet", "--flush", "--return", "--command", command])
+            .arg(screen.path())
+            .env("CHISME_RUNTIME_DIR", agent.dir())
+            .env("TERM", "xterm")
+            .stdin(Stdio::piped())
+            .stdout(Stdio::null())
+            .spawn()
+            .expect("`script` of util-linux");
+        let keys = process.stdin.take().expect("a pipe");
+        Self { process, keys, screen }
+    }
+
+    /// Waits until a text has appeared, and returns what follows it.
+    #[track_caller]
+    pub(crate) fn expect(&self, text: &str) -> String {
+        until_some(&format!("the terminal shows {text:?}"), || {
+            let all = std::fs::read(self.screen.path()).expect("it is there");
+            let all = String::from_utf8_lossy(&all).into_owned();
+            all.split_once(text).map(|(_, rest)| rest.to_owned())
+        })
+    }
+
+    pub(crate) fn press(&mut self, keys: &[u8]) {
+        self.keys.write_all(keys).expect("written");
+    }
+
+    #[track_caller]
+    pub(crate) fn expect_end(&mut self) -> Option<i32> {
+        let ended = || self.process.try_wait().expect("it is our child");
+        until_some("the command has ended", ended).code()
+    }
+}
+
+impl Drop for Terminal {
+    fn drop(&mut self) {
+        // Without its terminal, the command gets SIGHUP.
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+        if std::thread::panicking() {
+            eprintln!("--- the terminal showed {:?}", std::fs::read_to_string(self.screen.path()));
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! Firewalls and routers that drop, refuse or answer in place of a host.
+
+use super::fixtures::{expect_no_down, members};
+use crate::harness::{Cluster, Net, Run, Spec, until};
+
+#[test]
+fn closed_address_family_causes_no_down() {
+    let Some(net) = Net::build(3) else { return };
+    net.host(3).nft(
+        "add table ip f; add chain ip f in { type filter hook input priority 0; }; \
+         add rule ip f in udp dport 4747 drop",
+    );
+    let seed = format!("[{}]:4747", net.host(1).ip6());
+    let spec = |number: u8| Spec::named(&format!("n{number}")).on(net.host(number)).seeds(&[&seed]);
+    let mut cluster = Cluster::of((1..=3).map(|number| spec(number).start()).collect());
+    cluster.expect_complete();
+    expect_no_down(&cluster);
+}
+
+/// The router lets only datagrams to agents pass. It rejects others, also those to a dead host. On each host, a service mesh
+/// takes all connections.
+#[test]
+fn host_is_down_although_others_answer_for_it() {
+    let Some(net) = Net::build(5) else { return };
+    let router = net.host(5);
+    let mut forward = router.command("sysctl");
+    let no_redirects = ["all", "eth0"].map(|name| format!("net.ipv4.conf.{name}.send_redirects=0"));
+    Run::of(forward.args(["-qw", "net.ipv4.ip_forward=1"]).args(no_redirects)).expect_success();
+    router.nft(
+        "add table ip f; add chain ip f pass { type filter hook forward priority 0; }; \
+         add rule ip f pass udp dport != 4747 reject with icmp port-unreachable",
+    );
+    for number in 1..=3 {
+        let host = net.host(number);
+        host.ip_command("route add 10.77.0.4 via 10.77.0.5");
+        // The agent itself stands for the proxy of the mesh.
+        host.nft(
+            "add table ip mesh; add chain ip mesh out { type nat hook output priority -100; }; \
+             add rule ip mesh out meta l4proto tcp redirect to :4747",
+        );
+    }
+    let spec = |number: u8| {
+        let spec = Spec::named(&format!("n{number}")).on(net.host(number));
+        spec.bind("0.0.0.0:4747").seeds(&["10.77.0.1"])
+    };
+    let mut cluster = Cluster::of((1..=4).map(|number| spec(number).start()).collect());
+    cluster.expect_complete();
+    let marks = cluster.marks();
+    net.unplug(4);
+    let name = cluster[4].name.clone();
+    cluster.expect_dead_host(&name, &marks);
+}
+
+/// The connections between the nodes stay open, so the process lives.
+#[test]
+fn firewall_that_refuses_for_a_moment_causes_no_down() {
+    let Some(net) = Net::build(5) else { return };
+    let cluster = members(&net, &[1, 2, 3, 4, 5]);
+    // The kernel ends the refusal, so a slow test cannot prolong it.
+    net.host(3).nft(
+        "add table inet f; add chain inet f in { type filter hook input priority 0; }; \
+         add set inet f ports { type inet_service; flags timeout; }; \
+         add rule inet f in udp dport @ports reject with icmpx type port-unreachable",
+    );
+    // A member may be pinged only every 2 s, so one refusal can pass unnoticed.
+    until("a ping was refused", || {
+        net.host(3).nft("add element inet f ports { 4747 timeout 1500ms }");
+        expect_no_down(&cluster);
+        cluster.agents().iter().any(|agent| agent.counter("pings_refused") > 0)
+    });
+}

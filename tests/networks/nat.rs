@@ -1,0 +1,110 @@
+//! Members behind a NAT, and containers with published ports.
+
+use super::fixtures::{LONG, agent, expect_no_down, members};
+use crate::harness::{Cluster, Host, Net, Run, Spec, until, whenever_until};
+
+#[test]
+fn member_behind_nat_stays_up() {
+    let Some(mut net) = Net::build(4) else { return };
+    net.add_behind(4, 9);
+    expect_no_down(&members(&net, &[1, 2, 3, 9]));
+}
+
+/// The others hold it down meanwhile, and none of the addresses that it names leads to it.
+#[test]
+fn paused_member_behind_nat_returns() {
+    let Some(mut net) = Net::build(3) else { return };
+    net.add_behind(3, 9);
+    let cluster = members(&net, &[1, 2, 9]);
+    cluster[3].freeze();
+    cluster[1].expect_view(&[&cluster[2].name]);
+    cluster[3].thaw();
+    cluster.expect_views(&cluster.names());
+}
+
+/// Publishes the port of a container on its host, which is a router to it.
+fn publish(router: &Host, inner: &str, protocols: &[&str]) {
+    router.nft("add chain ip nat in { type nat hook prerouting priority -100; }");
+    router.nft("flush chain ip nat in");
+    for protocol in protocols {
+        router
+            .nft(&format!("add rule ip nat in iifname eth0 {protocol} dport 4747 dnat to {inner}"));
+    }
+}
+
+fn set_inner_address(container: &Host, inner: &str) {
+    container.ip_command("addr flush dev eth0");
+    container.ip_command(&format!("addr add {inner}/16 dev eth0"));
+    container.ip_command("route add default via 172.17.0.1");
+}
+
+/// Each host gives its container the same address, and nobody was told to advertise the published port.
+#[test]
+fn containers_on_three_hosts_do_not_depend_on_the_seed() {
+    let Some(mut net) = Net::build(3) else { return };
+    for number in 1..=3 {
+        net.add_behind(number, 10 + number);
+        set_inner_address(net.host(10 + number), "172.17.0.2");
+        publish(net.host(number), "172.17.0.2", &["udp", "tcp"]);
+    }
+    let mut cluster = Cluster::of((11..=13).map(|number| agent(&net, number)).collect());
+    cluster.expect_complete();
+    let rest = [cluster[2].name.clone(), cluster[3].name.clone()];
+    until("the others answer each other", || {
+        let pings = [cluster[2].run(&["ping", &rest[1]]), cluster[3].run(&["ping", &rest[0]])];
+        pings.iter().all(Run::succeeded)
+    });
+    cluster[1].crash();
+    cluster[2].expect_view(&[&rest[1]]);
+    cluster[3].expect_view(&[&rest[0]]);
+    whenever_until("the others keep each other", LONG, || {
+        cluster[2].count("down", &rest[1]) == 0 && cluster[3].count("down", &rest[0]) == 0
+    });
+}
+
+#[test]
+fn seed_that_is_published_for_tcp_only_is_explained() {
+    let Some(mut net) = Net::build(2) else { return };
+    net.add_behind(1, 9);
+    publish(net.host(1), "172.17.0.9", &["tcp"]);
+    let _seed = Spec::named("n9").on(net.host(9)).no_seeds().start();
+    let other = agent(&net, 2);
+    other.expect_log(&["no seed answers", "open for TCP only"]);
+}
+
+/// The router still sends the old flows to the old address of the container.
+#[test]
+fn restarted_container_with_published_port_returns() {
+    let Some(mut net) = Net::build(2) else { return };
+    net.add_behind(2, 9);
+    let (router, container) = (net.host(2), net.host(9));
+    let advertised = format!("{}:4747", router.ip());
+    let seed = net.host(1).ip().to_string();
+    let spec = Spec::named("n9").on(container).args(&["--advertise", &advertised]).seeds(&[&seed]);
+    publish(router, "172.17.0.9", &["udp", "tcp"]);
+    let mut cluster = Cluster::of(vec![agent(&net, 1), spec.start()]);
+    cluster.expect_complete();
+
+    cluster[2].crash();
+    set_inner_address(container, "172.17.0.10");
+    publish(router, "172.17.0.10", &["udp", "tcp"]);
+    cluster.replace(2, &spec);
+    let name = cluster[2].name.clone();
+    until("the new process is a member", || cluster[1].count("up", &name) == 2);
+    cluster.expect_complete();
+    let marks = cluster.marks();
+    whenever_until("both stay up", LONG, || cluster.is_unchanged_since(&marks));
+}
+
+/// As with keepalived. The router of the newcomer drops answers from another address than the one that was asked.
+#[test]
+fn node_behind_nat_joins_at_second_address_of_seed() {
+    let Some(mut net) = Net::build(2) else { return };
+    net.add_behind(2, 9);
+    net.host(1).add_address([10, 77, 0, 201].into());
+    let first = agent(&net, 1);
+    let newcomer = Spec::named("n9").on(net.host(9)).seeds(&["10.77.0.201"]).start();
+    let mut cluster = Cluster::of(vec![first, newcomer]);
+    cluster.expect_complete();
+    expect_no_down(&cluster);
+}

@@ -1,0 +1,121 @@
+//! An agent runs with the settings of each Kubernetes manifest.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use crate::harness::http::Api;
+use crate::harness::packaging::read;
+use crate::harness::{Loopback, Spec, until};
+
+/// Returns the documents of a YAML file.
+fn yaml(file: &str) -> Vec<Value> {
+    use serde::Deserialize;
+    let text = read(file);
+    let documents = serde_yaml_ng::Deserializer::from_str(&text);
+    documents.map(|one| Value::deserialize(one).unwrap_or_else(|e| panic!("{file}: {e}"))).collect()
+}
+
+/// Returns the variables of the agent in a container of a manifest, as the engine would set them.
+fn variables(container: &Value) -> BTreeMap<String, String> {
+    let entries = container["env"].as_array().expect("variables").iter();
+    let named = entries.map(|entry| {
+        let name = entry["name"].as_str().expect("a name").to_owned();
+        let value = match entry["value"].as_str() {
+            Some(value) => value.replace("$(POD_NAME)", "pod-7"),
+            None if name == "POD_NAME" => "pod-7".to_owned(),
+            None => "a-cookie-from-a-secret".to_owned(),
+        };
+        (name, value)
+    });
+    named.collect()
+}
+
+#[test]
+fn agent_runs_as_kubernetes_manifests_say() {
+    // An agent that is alone is ready after 10 s.
+    std::thread::scope(|scope| {
+        for file in ["agents.yaml", "statefulset.yaml", "sidecar.yaml"] {
+            scope.spawn(|| expect_agent_to_run(file));
+        }
+    });
+    let policy = &yaml("kubernetes/network-policy.yaml")[0]["spec"];
+    let agents = &yaml("kubernetes/agents.yaml")[1]["spec"];
+    assert_eq!(policy["podSelector"], agents["selector"]);
+    let ports = |list: &Value, number: &str| -> BTreeSet<String> {
+        let ports = list.as_array().expect("ports").iter();
+        ports.map(|port| format!("{} {}", port["protocol"], port[number])).collect()
+    };
+    let rules = policy["ingress"].as_array().expect("rules").iter();
+    let allowed: BTreeSet<_> = rules.flat_map(|rule| ports(&rule["ports"], "port")).collect();
+    let agent = &agents["template"]["spec"]["containers"][0];
+    let mut wanted = ports(&agent["ports"], "containerPort");
+    // No container opens it: there, agents ask the kernel.
+    wanted.insert("\"UDP\" 4746".to_owned());
+    assert_eq!(allowed, wanted);
+}
+
+fn find(list: &Value, is_wanted: impl Fn(&Value) -> bool) -> &Value {
+    let mut entries = list.as_array().expect("a list").iter();
+    entries.find(|one| is_wanted(one)).unwrap_or_else(|| panic!("not in {list:#}"))
+}
+
+/// Checks that the parts of a manifest fit together, and runs an agent with its arguments and variables.
+fn expect_agent_to_run(file: &str) {
+    let documents = yaml(&format!("kubernetes/{file}"));
+    let kind = |kind: &str| documents.iter().find(|one| one["kind"] == kind);
+    let service = &kind("Service").expect(file)["spec"];
+    let workload = &kind("Deployment").or_else(|| kind("StatefulSet")).expect(file)["spec"];
+    let pod = &workload["template"];
+    assert_eq!(service["selector"], pod["metadata"]["labels"], "{file}");
+    assert_eq!(workload["selector"]["matchLabels"], pod["metadata"]["labels"], "{file}");
+    let containers = ["containers", "initContainers"].map(|key| pod["spec"][key].as_array());
+    let mut containers = containers.into_iter().flatten().flatten();
+    let agent = containers.find(|one| one["image"] == "chisme").expect("an agent");
+    let ports = agent["ports"].as_array().expect("ports");
+    for port in service["ports"].as_array().expect("ports") {
+        let same = |one: &&Value| {
+            one["containerPort"] == port["port"] && one["protocol"] == port["protocol"]
+        };
+        assert!(ports.iter().any(|one| same(&one)), "{file}: {port}");
+    }
+
+    // Only the addresses are those of this test.
+    let loopback = Loopback::new();
+    let dir = tempfile::tempdir().expect("made");
+    let mut variables = variables(agent);
+    let mut spec = Spec::plain(&variables["CHISME_NAME"]).no_seeds();
+    let seed = &kind("Service").expect(file)["metadata"]["name"];
+    assert_eq!(variables.remove("CHISME_CONNECT").as_deref(), seed.as_str(), "{file}");
+    let http = variables.remove("CHISME_HTTP").expect("an address");
+    let http = http.replace("[::]", &loopback.ip(1).to_string());
+    assert!(http.ends_with(":4780"));
+    for (name, value) in variables {
+        spec = spec.env(&name, &value);
+    }
+    let mut arguments = agent["args"].as_array().expect("arguments").clone();
+    assert_eq!(arguments.remove(0), "agent", "{file}");
+    let mut config_dir = None;
+    if let Some(config) = kind("ConfigMap") {
+        let name = &config["metadata"]["name"];
+        let volume = find(&pod["spec"]["volumes"], |one| one["configMap"]["name"] == *name);
+        let mount = find(&agent["volumeMounts"], |one| one["name"] == volume["name"]);
+        config_dir = mount["mountPath"].as_str();
+        for (name, text) in config["data"].as_object().expect("files") {
+            std::fs::write(dir.path().join(name), text.as_str().expect("text")).expect("written");
+        }
+    }
+    for argument in &arguments {
+        let argument = argument.as_str().expect("text");
+        let file = config_dir.and_then(|mount| argument.strip_prefix(mount));
+        let file = file.map(|file| format!("{}{file}", dir.path().display()));
+        spec = spec.args(&[file.as_deref().unwrap_or(argument)]);
+    }
+    let _agent = spec.bind(&loopback.at(1)).args(&["--http", &http]).start_ready();
+    let api = Api::Tcp(http);
+    for probe in ["readinessProbe", "livenessProbe", "startupProbe"] {
+        let Some(path) = agent[probe]["httpGet"]["path"].as_str() else { continue };
+        assert_eq!(agent[probe]["httpGet"]["port"], "http");
+        until(&format!("{file}: {path} succeeds"), || api.get(path).status == 200);
+    }
+}

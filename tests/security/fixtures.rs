@@ -1,0 +1,52 @@
+//! Clusters whose datagrams an attacker records or forges.
+
+use crate::harness::{Agent, Loopback, Relay, Spec, until};
+
+/// Two members, and all datagrams from the first to the second, recorded by a relay.
+pub(crate) struct Recorded {
+    pub(crate) loopback: Loopback,
+    pub(crate) relay: Relay,
+    pub(crate) one: Agent,
+    pub(crate) two: Agent,
+    pub(crate) datagrams: Vec<Vec<u8>>,
+}
+
+impl Recorded {
+    #[track_caller]
+    pub(crate) fn start() -> Self {
+        Self::start_with(&[])
+    }
+
+    #[track_caller]
+    pub(crate) fn start_with(arguments: &[&str]) -> Self {
+        let loopback = Loopback::new();
+        let relay = Relay::start(&loopback.at(9), &loopback.at(2), &loopback.at(1));
+        let one = Spec::named("n1").no_seeds().bind(&loopback.at(1)).args(arguments).start_ready();
+        let two = Spec::named("n2").seeds(&[&loopback.at(1)]).bind(&loopback.at(2));
+        let two = two.args(&["--advertise", &loopback.at(9)]).args(arguments).start_ready();
+        one.expect_view(&[&two.name]);
+        until("n1 has spoken to n2 through the relay", || relay.seen().len() > 5);
+        let datagrams = relay.seen();
+        Self { loopback, relay, one, two, datagrams }
+    }
+
+    /// Sends `datagrams` from the address of the relay, and waits until each is rejected.
+    #[track_caller]
+    pub(crate) fn expect_rejected(&self, what: &str, to: &Agent, at: &str, datagrams: &[Vec<u8>]) {
+        let before = rejected(to);
+        for (sent, datagram) in (1..).zip(datagrams) {
+            self.relay.send(datagram, at);
+            // Send only as many at a time as the socket buffer holds.
+            if sent % 64 == 0 || usize::try_from(sent) == Ok(datagrams.len()) {
+                until(what, || rejected(to) >= before + sent);
+            }
+        }
+    }
+}
+
+fn rejected(agent: &Agent) -> u64 {
+    let status = agent.status();
+    let counters = status["counters"].as_object().expect("an object");
+    let rejections = counters.iter().filter(|(name, _)| name.starts_with("rejected_"));
+    rejections.filter_map(|(_, count)| count.as_u64()).sum()
+}

@@ -1,0 +1,74 @@
+//! Authentic datagrams are rejected if they are replayed, or come from another cluster.
+
+use super::fixtures::Recorded;
+use crate::harness::{Loopback, Spec, secs, until, whenever_until};
+
+/// Recorded datagrams of a member are rejected when they are replayed, truncated, or changed by one
+/// bit.
+#[test]
+fn recorded_datagrams_are_rejected() {
+    let tape = Recorded::start();
+    let (two, at) = (&tape.two, tape.loopback.at(2));
+    let replayed = two.counter("rejected_replayed");
+    tape.expect_rejected("each repetition is rejected", two, &at, &tape.datagrams);
+    assert!(two.counter("rejected_replayed") > replayed, "{}", two.status());
+
+    let sample = tape.datagrams.iter().max_by_key(|bytes| bytes.len()).expect("more than five");
+    let cut: Vec<_> = (0..sample.len()).map(|len| sample[..len].to_vec()).collect();
+    tape.expect_rejected("each truncation is rejected", two, &at, &cut);
+    let flip = |bit: usize| {
+        let mut flipped = sample.clone();
+        flipped[bit / 8] ^= 1 << (bit % 8);
+        flipped
+    };
+    let flipped: Vec<_> = (0..sample.len() * 8).map(flip).collect();
+    tape.expect_rejected("each flipped bit is rejected", two, &at, &flipped);
+    for agent in [&tape.one, two] {
+        assert_eq!(agent.since_without_suspicions(0).len(), 2, "ready and up: {agent:?}");
+    }
+}
+
+/// Every datagram except a Hello names the session that it is for.
+#[test]
+fn recorded_datagrams_are_rejected_by_other_nodes() {
+    let mut tape = Recorded::start();
+    let (first, second) = (tape.loopback.at(1), tape.loopback.at(2));
+    let names_a_receiver = |bytes: &&Vec<u8>| bytes[14..22].iter().any(|&byte| byte != 0);
+    let addressed: Vec<_> = tape.datagrams.iter().filter(names_a_receiver).cloned().collect();
+    assert!(addressed.len() > 3);
+    tape.expect_rejected("n1 rejects the datagrams for n2", &tape.one, &first, &addressed);
+
+    tape.two.crash();
+    let spec = tape.two.spec().clone();
+    tape.two = spec.start_ready();
+    tape.two.expect_view(&[&tape.one.name]);
+    until("n1 has taken the new one in", || tape.one.count("up", &tape.two.name) == 2);
+    let (mark, other_mark) = (tape.one.mark(), tape.two.mark());
+    tape.expect_rejected(
+        "the next process with that name rejects them",
+        &tape.two,
+        &second,
+        &addressed,
+    );
+    for datagram in &tape.datagrams {
+        tape.relay.send(datagram, &second);
+        tape.relay.send(datagram, &first);
+    }
+    whenever_until("no view changes", secs(3), || {
+        tape.one.since_without_suspicions(mark).is_empty()
+            && tape.two.since_without_suspicions(other_mark).is_empty()
+    });
+}
+
+#[test]
+fn cluster_with_same_cookie_gets_no_answer() {
+    let loopback = Loopback::new();
+    let red = Spec::named("red").no_seeds().args(&["--cluster", "red"]).bind(&loopback.at(1));
+    let red = red.start_ready();
+    let blue = Spec::named("blue").args(&["--cluster", "blue"]).seeds(&[&loopback.at(1)]);
+    let blue = blue.bind(&loopback.at(2)).start_ready();
+    until("red has heard blue", || red.counter("rejected_unknown_key") > 1);
+    assert!(red.view().is_empty() && blue.view().is_empty());
+    assert_eq!(blue.counter("datagrams_received"), 0, "nothing was answered");
+    red.expect_log(&["cookie", "cluster"]);
+}

@@ -1,0 +1,69 @@
+//! Ctrl-C ends each command, after it has printed the results so far.
+
+use std::process::{Command, Stdio};
+
+use rustix::process::{Pid, Signal, kill_process};
+
+use super::fixtures::{SPLIT, ScenarioDir};
+use crate::harness::wait::until_some;
+
+#[test]
+fn ctrl_c_prints_results_so_far() {
+    let place = ScenarioDir::with(SPLIT);
+    let mut command = place.command(&["run", "split", "--seeds", "1..1000000"]);
+    let mut child =
+        command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it starts");
+    // In two seconds of processor time, some runs have ended.
+    let has_worked = || {
+        let stat = std::fs::read_to_string(format!("/proc/{}/stat", child.id())).ok()?;
+        let ticks: u64 = stat.split_whitespace().nth(13)?.parse().ok()?;
+        (ticks > 200).then_some(())
+    };
+    until_some("some runs have ended", has_worked);
+    let pid = Pid::from_raw(child.id().cast_signed()).expect("a process");
+    kill_process(pid, Signal::INT).expect("it runs");
+    let status = until_some("it has ended", || child.try_wait().expect("our child"));
+    assert_eq!(status.code(), Some(130));
+    let table = std::io::read_to_string(child.stdout.take().expect("piped")).expect("text");
+    assert!(table.contains("split") && table.contains("RUNS"), "{table}");
+    let told = std::io::read_to_string(child.stderr.take().expect("piped")).expect("text");
+    assert!(told.contains("interrupted"), "{told}");
+}
+
+/// Starts a command and sends it SIGINT as soon as it handles that signal. Returns its exit status
+/// and stderr.
+fn interrupted(mut command: Command) -> (Option<i32>, String) {
+    let mut child =
+        command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().expect("it starts");
+    let pid = Pid::from_raw(child.id().cast_signed()).expect("a process");
+    let caught = || {
+        let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+        let mask = status.lines().find_map(|line| line.strip_prefix("SigCgt:"))?.trim();
+        let mask = u64::from_str_radix(mask, 16).ok()?;
+        (mask & (1 << (Signal::INT.as_raw() - 1)) != 0).then_some(())
+    };
+    until_some("it handles SIGINT", caught);
+    kill_process(pid, Signal::INT).expect("it runs");
+    let status = until_some("it has ended", || child.try_wait().expect("our child"));
+    let err = std::io::read_to_string(child.stderr.take().expect("piped")).expect("text");
+    (status.code(), err)
+}
+
+#[test]
+fn ctrl_c_interrupts_every_command() {
+    let long = SPLIT.replace("for = \"20s\"", "for = \"700h\"");
+    let place = ScenarioDir::with(&long);
+    let page = place.file("r.html");
+    let page = page.to_str().expect("text");
+    let (status, err) = interrupted(place.command(&["replay", "split", "--seed", "1"]));
+    assert!(status == Some(130) && err.contains("interrupted"), "{status:?} {err}");
+    let (status, err) = interrupted(place.command(&["run", "split", "--report", page]));
+    assert!(status == Some(130) && err.contains("the report is not written"), "{status:?} {err}");
+    // A long run of a thousand nodes is interrupted, too.
+    let short = ScenarioDir::with(SPLIT);
+    let long = ["run", "split", "--set", "nodes.count=1000"];
+    let (status, err) = interrupted(short.command(&long));
+    assert!(status == Some(130) && err.contains("interrupted"), "{status:?} {err}");
+    let (status, err) = interrupted(short.command(&["swarm"]));
+    assert!(status == Some(130) && err.contains("interrupted"), "{status:?} {err}");
+}

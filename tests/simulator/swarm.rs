@@ -1,0 +1,63 @@
+//! `chisme-sim swarm`.
+
+use std::process::Command;
+
+use serde_json::Value;
+
+use super::fixtures::{SPLIT, ScenarioDir, run_printed_command};
+use crate::chisme_sim;
+use crate::harness::run::{Run, clean};
+
+/// Ranges for which every random scenario fails, because no cluster converges within 10 ms.
+const FAILING_SWARM: &str = "why = 'a'\nexpected = 'b'\nsource = 'c'\nliveness = '10ms'\n\
+    [swarm]\nnodes = '4..6'\nfaults = '1..2'\nbegin_within = '5s'\nlast_at_most = '5s'\n";
+
+#[test]
+fn swarm_failure_is_printed_if_unwritable() {
+    let place = ScenarioDir::with(FAILING_SWARM);
+    let folder = place.file("f f");
+    let swarm = ["swarm", "split", "--jobs", "1", "--failures"];
+    let here = |folder: &std::path::Path| {
+        place.sim(&[&swarm[..], &[folder.to_str().expect("text")]].concat())
+    };
+    let run = here(&folder);
+    assert_eq!((run.status, run_printed_command(&run.stderr).status), (Some(1), Some(1)), "{run}");
+    let mut files = std::fs::read_dir(&folder).expect("it was made");
+    let file = files.next().expect("a file").expect("read").path();
+    assert!(files.next().is_none(), "only the failure");
+    std::fs::remove_file(&file).expect("it is there");
+    std::fs::create_dir(&file).expect("a folder in its place");
+    let run = here(&folder);
+    assert!(run.status == Some(1) && run.stderr.contains(": not live: "), "{run}");
+    assert!(run.stderr.contains("cannot write") && run.stderr.contains("--from-seed "), "{run}");
+    here(&place.file("split.toml/x")).expect_refused(&["split.toml/x"]);
+}
+
+#[test]
+fn swarm_scenario_can_be_run_and_replayed() {
+    const SWARM: &str = "why = 'a'\nexpected = 'b'\nsource = 'c'\nliveness = '180s'\n\
+        [swarm]\nnodes = '4..6'\nfaults = '1..2'\nbegin_within = '5s'\nlast_at_most = '5s'\n";
+    let place = ScenarioDir::with(SWARM);
+    assert!(place.sim(&["list"]).expect_success().contains("4-6"));
+    let json = place.sim(&["run", "split", "--seeds", "1..6", "--json"]).expect_success();
+    let json: Value = serde_json::from_str(&json).expect("it is JSON");
+    let runs = json["runs"].as_array().expect("a list");
+    let marks = |run: &Value| run["marks"].as_object().map(|marks| marks.keys().cloned().collect());
+    let drawn: std::collections::BTreeSet<Option<Vec<String>>> = runs.iter().map(marks).collect();
+    assert!(runs.len() == 6 && drawn.len() > 3, "each seed draws other faults: {drawn:?}");
+    let replay = place.sim(&["replay", "split", "--seed", "3"]).expect_success();
+    assert!(replay.contains(&format!("hash {}", runs[2]["hash"].as_str().expect("text"))));
+    let swarm = place.sim(&["swarm", "split", "--for", "500ms"]).expect_success();
+    assert!(swarm.ends_with(" scenarios, 0 failed\n"), "{swarm}");
+    let both = ScenarioDir::with(&format!("{SWARM}[nodes]\ncount = 5\n"));
+    both.sim(&["run", "split"]).expect_refused(&["nodes", "[swarm]"]);
+    ScenarioDir::with(SPLIT).sim(&["swarm", "split"]).expect_refused(&["\"split\"", "[swarm]"]);
+}
+
+#[test]
+fn swarm_passes_until_time_limit() {
+    let mut command = Command::new(chisme_sim());
+    let run = Run::of(clean(&mut command).args(["swarm", "--for", "2s"]));
+    let text = run.expect_success();
+    assert!(text.ends_with(" scenarios, 0 failed\n") && !text.starts_with("0 "), "{text}");
+}
