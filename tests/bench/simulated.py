@@ -141,7 +141,8 @@ def overview(name, result):
 def known_misses(name, result):
     """Returns the expectations of all runs for each key in the `known_misses` of the scenario file."""
     # Not the flag `known_miss` of the results: `swarm` also sets it for some of the networks that it generates.
-    keys = tomllib.loads(Path("simulations", f"{name}.toml").read_text()).get("known_misses", [])
+    (file,) = Path("simulations").glob(f"*/{name}.toml")
+    keys = tomllib.loads(file.read_text()).get("known_misses", [])
     lines = [line for run in result["runs"] for line in run["expectations"]]
     return {key: [line for line in lines if line["what"] == key] for key in keys}
 

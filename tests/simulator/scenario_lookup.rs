@@ -15,7 +15,7 @@ fn local_folder_replaces_built_in_scenarios() {
         Run::of(clean(&mut command).args(args).current_dir(empty.path()))
     };
     let written = sim(&["show", "crash-one"]).expect_success();
-    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../simulations/crash-one.toml");
+    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../simulations/crashes/crash-one.toml");
     assert_eq!(written, std::fs::read_to_string(file).expect("it is there"));
     let table = sim(&["run", "crash-one", "--seeds", "1"]).expect_success();
     assert!(table.contains("\ncrash-one "), "{table}");

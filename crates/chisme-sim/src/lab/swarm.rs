@@ -381,7 +381,7 @@ mod tests {
 
     #[test]
     fn shipped_scenario_matches_the_command() {
-        let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../simulations/swarm.toml");
+        let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../simulations/random/swarm.toml");
         let text = std::fs::read_to_string(file).expect("it is shipped");
         let shipped = Scenario::parse("swarm", &text).unwrap_or_else(|error| panic!("{error}"));
         assert_eq!(shipped.swarm, Some(Ranges::default()));

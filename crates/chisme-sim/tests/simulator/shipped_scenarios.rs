@@ -1,10 +1,10 @@
 //! Runs the shipped scenarios that take at most a few seconds. Some runs are compared with the hashes of a
 //! release build.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::num::NonZero;
-use std::path::Path;
+use std::path::PathBuf;
 use std::sync::OnceLock;
 
 use chisme_sim::outcome::Verdict;
@@ -41,22 +41,33 @@ const HASHES: [(&str, u64, u64); 6] = [
     ("swizzle-clog", 1, 0xd957_bf4a_677f_dfca),
 ];
 
+/// Returns the file of each scenario by its name. Each file is in a folder of `simulations`.
+fn files() -> BTreeMap<String, PathBuf> {
+    let root = concat!(env!("CARGO_MANIFEST_DIR"), "/../../simulations");
+    let mut files = BTreeMap::new();
+    for folder in fs::read_dir(root).expect("the folder is there") {
+        let folder = folder.expect("it can be read").path();
+        if !folder.is_dir() {
+            continue;
+        }
+        for file in fs::read_dir(folder).expect("it can be listed") {
+            let file = file.expect("it can be read").path();
+            if file.extension().is_some_and(|extension| extension == "toml") {
+                let name = file.file_stem().expect("it has a name").to_string_lossy().into_owned();
+                assert_eq!(files.insert(name, file), None, "two scenarios have the same name");
+            }
+        }
+    }
+    files
+}
+
 fn shipped(name: &str) -> Scenario {
-    let folder = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../simulations"));
-    let file = folder.join(name).with_extension("toml");
-    let text = fs::read_to_string(&file).unwrap_or_else(|error| panic!("{name}: {error}"));
-    Scenario::parse(name, &text).unwrap_or_else(|error| panic!("{error}"))
+    let text = fs::read_to_string(&files()[name]).unwrap_or_else(|error| panic!("{name}: {error}"));
+    Scenario::parse(name, &text).unwrap_or_else(|error| panic!("{name}: {error}"))
 }
 
 fn names() -> Vec<String> {
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../simulations");
-    let files = fs::read_dir(folder).expect("the folder is there");
-    let paths = files.map(|file| file.expect("it can be read").path());
-    let scenarios = paths.filter(|path| path.extension().is_some_and(|end| end == "toml"));
-    let name = |path: &Path| path.file_stem().and_then(|name| name.to_str()).map(str::to_owned);
-    let mut names: Vec<String> = scenarios.filter_map(|path| name(&path)).collect();
-    names.sort();
-    names
+    files().into_keys().collect()
 }
 
 fn run(scenario: &Scenario, seed: u64) -> Vec<Results> {
@@ -145,15 +156,9 @@ fn run_hashes_match_other_builds() {
 
 #[test]
 fn shipped_scenario_files_parse() {
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../simulations");
-    let mut read = 0;
-    for entry in std::fs::read_dir(folder).expect("it is shipped") {
-        let path = entry.expect("it can be listed").path();
-        if path.extension().is_some_and(|extension| extension == "toml") {
-            let text = std::fs::read_to_string(&path).expect("it is text");
-            Scenario::parse("test", &text).unwrap_or_else(|error| panic!("{path:?}: {error}"));
-            read += 1;
-        }
+    let names = names();
+    for name in &names {
+        shipped(name);
     }
-    assert!(read > 50, "{read} files");
+    assert!(names.len() > 50, "{names:?}");
 }
