@@ -4,19 +4,12 @@
 //! has a module: `list`, `run`, `replay`, `swarm` and `play`. `print` and `progress` write to the terminal, `report`
 //! writes a page, and `again` builds the command that repeats a run. The simulator itself is the library `chisme-sim`.
 
-mod again;
 mod args;
-mod files;
+mod commands;
 mod interrupt;
-mod list;
-mod play;
-mod print;
-mod progress;
-mod replay;
-mod report;
-mod run;
-mod shipped;
-mod swarm;
+mod output;
+mod playground;
+mod scenarios;
 
 use std::process::ExitCode;
 
@@ -24,6 +17,8 @@ use chisme_terminal::{exit_code, out_if_read};
 use clap::Parser;
 
 use crate::args::{Cli, Command};
+use crate::commands::{list, replay, run, swarm};
+use crate::scenarios::load;
 
 /// A large simulation mostly waits for memory. This allocator asks the kernel for huge pages, which shortens each wait.
 #[global_allocator]
@@ -35,11 +30,11 @@ fn main() -> ExitCode {
 
 fn run_command(command: Command) -> anyhow::Result<ExitCode> {
     match command {
-        Command::Play(args) => play::play(&args),
+        Command::Play(args) => playground::play(&args),
         Command::Run(args) => run::run(&args),
         Command::List { place } => list::list(place.dir.as_deref()),
         Command::Show { scenario, place } => {
-            out_if_read(&files::text(&scenario, place.dir.as_deref())?)?;
+            out_if_read(&load::text(&scenario, place.dir.as_deref())?)?;
             Ok(ExitCode::SUCCESS)
         }
         Command::Replay(args) => replay::replay(&args),

@@ -5,12 +5,12 @@
 /// Lists names, each with the text of its file.
 macro_rules! scenarios {
     ($($name:literal,)*) => {
-        &[$(($name, include_str!(concat!("../simulations/", $name, ".toml"))),)*]
+        &[$(($name, include_str!(concat!("../../simulations/", $name, ".toml"))),)*]
     };
 }
 
 /// The built-in scenarios, sorted by name.
-pub(super) const SHIPPED: &[(&str, &str)] = scenarios![
+pub(crate) const SHIPPED: &[(&str, &str)] = scenarios![
     "crashes/crash-all-but-one",
     "crashes/crash-most",
     "crashes/crash-one",
@@ -83,7 +83,7 @@ pub(super) const SHIPPED: &[(&str, &str)] = scenarios![
 ];
 
 /// Returns the text of a built-in scenario.
-pub(super) fn text(name: &str) -> Option<&'static str> {
+pub(crate) fn text(name: &str) -> Option<&'static str> {
     let (_, text) = SHIPPED.iter().find(|(path, _)| path.rsplit('/').next() == Some(name))?;
     Some(text)
 }

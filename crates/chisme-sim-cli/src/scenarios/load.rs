@@ -8,17 +8,17 @@ use chisme_sim::Point;
 use chisme_sim::scenario::Scenario;
 use chisme_terminal::UsageError;
 
-use crate::again::{Again, quoted};
 use crate::args::{Changes, USUAL_DIR};
-use crate::shipped::{self, SHIPPED};
+use crate::scenarios::built_in::{self, SHIPPED};
+use crate::scenarios::replay_command::{Again, quoted};
 
 /// The maximum size of a scenario file in bytes.
 const MAX_FILE: u64 = 1 << 20;
 
 /// A scenario, and the arguments that select it again.
-pub(super) struct Asked {
-    pub(super) again: Again,
-    pub(super) scenario: Scenario,
+pub(crate) struct Asked {
+    pub(crate) again: Again,
+    pub(crate) scenario: Scenario,
 }
 
 /// The place of a scenario.
@@ -31,7 +31,7 @@ enum Found<'a> {
 
 /// Reads the scenario `word`, which is a file or a name. A name is looked up in `dir`. Without
 /// `dir`, it is looked up in the folder `simulations` and then among the built-in scenarios.
-pub(super) fn load(word: &str, dir: Option<&Path>, changes: &Changes) -> Result<Asked, UsageError> {
+pub(crate) fn load(word: &str, dir: Option<&Path>, changes: &Changes) -> Result<Asked, UsageError> {
     let found = find(word, dir)?;
     let scenario = parse(word, &found)?;
     let scenario = scenario.with(&point(changes)?);
@@ -41,7 +41,7 @@ pub(super) fn load(word: &str, dir: Option<&Path>, changes: &Changes) -> Result<
 }
 
 /// Returns the text of the scenario `word`.
-pub(super) fn text(word: &str, dir: Option<&Path>) -> Result<String, UsageError> {
+pub(crate) fn text(word: &str, dir: Option<&Path>) -> Result<String, UsageError> {
     let found = find(word, dir)?;
     found.text().map_err(|error| wrong(word, &found, &format_args!("{error:#}")))
 }
@@ -85,7 +85,7 @@ fn find<'a>(word: &str, dir: Option<&'a Path>) -> Result<Found<'a>, UsageError> 
         return Ok(Found::File(by_name, dir));
     }
     let Some(dir) = dir else {
-        return shipped::text(word).map(Found::Shipped).ok_or_else(|| {
+        return built_in::text(word).map(Found::Shipped).ok_or_else(|| {
             UsageError::new(format!(
                 "{word:?} is neither a file nor a scenario; `chisme-sim list` names those that there are"
             ))
@@ -109,7 +109,7 @@ fn no_folder(dir: &Path) -> String {
 }
 
 /// Returns all scenarios, sorted by name, and an error for each invalid file.
-pub(super) fn all(dir: Option<&Path>) -> Result<(Vec<Scenario>, Vec<UsageError>), UsageError> {
+pub(crate) fn all(dir: Option<&Path>) -> Result<(Vec<Scenario>, Vec<UsageError>), UsageError> {
     let mut found: BTreeMap<String, Found<'_>> = BTreeMap::new();
     if dir.is_none() {
         let shipped = SHIPPED.iter().map(|&(name, text)| (name.to_owned(), Found::Shipped(text)));
@@ -152,7 +152,7 @@ fn unreadable(dir: &Path, error: &std::io::Error) -> UsageError {
 }
 
 /// Parses the values of `--set`.
-pub(super) fn point(changes: &Changes) -> Result<Point, UsageError> {
+pub(crate) fn point(changes: &Changes) -> Result<Point, UsageError> {
     let mut point = BTreeMap::new();
     for text in &changes.set {
         let Some((key, value)) = text.split_once('=') else {

@@ -11,20 +11,21 @@ use chisme_sim::{Judged, Patience, Point, Results, Shrunk, Sweep};
 use chisme_terminal::{UsageError, complain, out_if_read, stdout_has_colours};
 use serde_json::json;
 
-use crate::again::Again;
 use crate::args::RunArgs;
-use crate::files::Asked;
 use crate::interrupt::{EXIT_INTERRUPTED, stop_on_interrupt};
-use crate::print::Batch;
-use crate::progress::Bar;
-use crate::{files, print, report};
+use crate::output::progress::Bar;
+use crate::output::results::Batch;
+use crate::output::{report, results};
+use crate::scenarios::load;
+use crate::scenarios::load::Asked;
+use crate::scenarios::replay_command::Again;
 
 /// Runs all scenarios, prints the results and writes the requested report.
 pub(crate) fn run(args: &RunArgs) -> anyhow::Result<ExitCode> {
     // Read all scenarios before the first run.
     let mut asked = Vec::new();
     for word in &args.scenarios {
-        asked.push(files::load(word, args.place.dir.as_deref(), &args.changes)?);
+        asked.push(load::load(word, args.place.dir.as_deref(), &args.changes)?);
     }
     refuse_equal_names(&asked)?;
     if args.baseline {
@@ -95,7 +96,7 @@ fn sweep(args: &RunArgs, scenario: &Scenario, stop: &Arc<AtomicBool>) -> Vec<Res
         sweep.jobs = jobs;
     }
     let total = sweep.seeds.len() * scenario.points().len();
-    let bar = Bar::new(&print::title(scenario), total, args.json);
+    let bar = Bar::new(&results::title(scenario), total, args.json);
     let results = sweep.run(scenario, |progress| bar.step(progress.done, progress.failed));
     bar.done();
     results
@@ -108,14 +109,14 @@ fn print_results(
     stop: &Arc<AtomicBool>,
 ) -> anyhow::Result<()> {
     let outcomes: Vec<Outcome> = batches.iter().flat_map(Batch::runs).cloned().collect();
-    let notes = print::targets(judged) + &print::known_misses(batches);
+    let notes = results::targets(judged) + &results::known_misses(batches);
     // With `--json`, stdout is a single document, which also contains the result of `--shrink`. It
     // is printed later.
     if !args.json {
-        out_if_read(&print::table(&outcomes, stdout_has_colours()))?;
+        out_if_read(&results::table(&outcomes, stdout_has_colours()))?;
         out_if_read(&notes)?;
     }
-    let failures = print::failures(batches);
+    let failures = results::failures(batches);
     if !failures.is_empty() {
         complain(failures.trim_end());
     }
@@ -138,7 +139,7 @@ fn print_results(
         out_if_read(&format!("# seed {}\n{}\n", shrunk.outcome.seed, shrunk.toml.trim_end()))?;
     }
     if args.report.path.is_some() {
-        let results = print::table(&outcomes, false) + &notes + &failures;
+        let results = results::table(&outcomes, false) + &notes + &failures;
         write_report(args, batches, &results, stop)?;
     }
     Ok(())
@@ -189,7 +190,7 @@ fn shrink_first(batches: &[Batch], stop: &Arc<AtomicBool>) -> Option<Shrunk> {
 }
 
 /// Shrinks the scenario of a failed run, and prints each step.
-pub(super) fn shrink(scenario: &Scenario, run: &Outcome, stop: &Arc<AtomicBool>) -> Option<Shrunk> {
+pub(crate) fn shrink(scenario: &Scenario, run: &Outcome, stop: &Arc<AtomicBool>) -> Option<Shrunk> {
     let patience = Patience { stop: Arc::clone(stop), ..Patience::default() };
     chisme_sim::shrink(scenario, &run.point, run.seed, &patience, |step| {
         complain(&format!("smaller: {step}"));

@@ -12,7 +12,7 @@ use crate::args::Changes;
 
 /// The scenario of a run and its changed settings.
 #[derive(Clone, Debug)]
-pub(super) struct Again {
+pub(crate) struct Again {
     word: String,
     /// The folder given by `--dir`. None if `word` is a file or was found without `--dir`.
     dir: Option<String>,
@@ -22,7 +22,7 @@ pub(super) struct Again {
 
 impl Again {
     /// Returns the description of the scenario `word`, which was looked up in `dir` if given.
-    pub(super) fn new(word: &str, dir: Option<&Path>, changes: &Changes) -> Self {
+    pub(crate) fn new(word: &str, dir: Option<&Path>, changes: &Changes) -> Self {
         let mut set = Vec::new();
         for text in &changes.set {
             let (key, value) = text.split_once('=').unwrap_or((text, ""));
@@ -32,12 +32,12 @@ impl Again {
     }
 
     /// Returns the description of a scenario file without changes.
-    pub(super) fn file(path: &Path) -> Self {
+    pub(crate) fn file(path: &Path) -> Self {
         Self::new(&path.display().to_string(), None, &Changes::none())
     }
 
     /// Returns the command.
-    pub(super) fn command(&self, point: &Point, run: &Outcome) -> String {
+    pub(crate) fn command(&self, point: &Point, run: &Outcome) -> String {
         // The values of the point replace those of `--set`.
         let mut set = self.set.clone();
         set.retain(|(key, _)| !point.contains_key(key));
@@ -61,7 +61,7 @@ impl Again {
 }
 
 /// Quotes a word for a shell: a plain word stays as it is, any other is put in single quotes.
-pub(super) fn quoted(word: &str) -> Cow<'_, str> {
+pub(crate) fn quoted(word: &str) -> Cow<'_, str> {
     if !word.is_empty() && word.chars().all(is_plain) {
         return Cow::Borrowed(word);
     }

@@ -5,11 +5,11 @@ use std::time::Duration;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 /// A progress bar on stderr. It is hidden if stderr is not a terminal.
-pub(super) struct Bar(ProgressBar);
+pub(crate) struct Bar(ProgressBar);
 
 impl Bar {
     /// Returns a bar for `total` runs of a scenario.
-    pub(super) fn new(name: &str, total: usize, quiet: bool) -> Self {
+    pub(crate) fn new(name: &str, total: usize, quiet: bool) -> Self {
         if quiet || !std::io::IsTerminal::is_terminal(&std::io::stderr()) {
             return Self(ProgressBar::with_draw_target(None, ProgressDrawTarget::hidden()));
         }
@@ -27,7 +27,7 @@ impl Bar {
     }
 
     /// Returns a bar for an unknown number of runs.
-    pub(super) fn endless(name: &str) -> Self {
+    pub(crate) fn endless(name: &str) -> Self {
         let bar = Self::new(name, 0, false);
         bar.0.unset_length();
         let style = ProgressStyle::with_template("{prefix:<22} {spinner} {pos} done  {per_sec}");
@@ -35,19 +35,19 @@ impl Bar {
         bar
     }
 
-    pub(super) fn count(&self, done: u64) {
+    pub(crate) fn count(&self, done: u64) {
         self.0.set_position(done);
     }
 
     /// Shows the number of runs that have ended and failed.
-    pub(super) fn step(&self, done: usize, failed: usize) {
+    pub(crate) fn step(&self, done: usize, failed: usize) {
         self.0.set_position(done as u64);
         if failed > 0 {
             self.0.set_message(format!("{failed} failed"));
         }
     }
 
-    pub(super) fn done(self) {
+    pub(crate) fn done(self) {
         self.0.finish_and_clear();
     }
 }

@@ -9,12 +9,12 @@ use chisme_sim::outcome::Outcome;
 use chisme_sim::scenario::Scenario;
 use chisme_terminal::{UsageError, system};
 
-use crate::again::Again;
 use crate::args::Report;
-use crate::play;
+use crate::playground;
+use crate::scenarios::replay_command::Again;
 
 /// Checks before the first run that the requested report can be written.
-pub(super) fn probe(report: &Report) -> Result<(), UsageError> {
+pub(crate) fn probe(report: &Report) -> Result<(), UsageError> {
     let Some(path) = &report.path else { return Ok(()) };
     if path.as_os_str() == "-" {
         return Err(UsageError::new(
@@ -44,7 +44,7 @@ fn probe_existing(path: &Path) -> io::Result<()> {
 }
 
 /// Creates the folder if it does not exist, and checks that files can be written to it.
-pub(super) fn probe_folder(path: &Path) -> Result<(), UsageError> {
+pub(crate) fn probe_folder(path: &Path) -> Result<(), UsageError> {
     fs::create_dir_all(path).map_err(|error| cannot_write(path, &error))?;
     probe_file(&path.join(format!(".chisme-{}", std::process::id())))
 }
@@ -56,7 +56,7 @@ fn cannot_write(path: &Path, error: &io::Error) -> UsageError {
 
 /// Writes a page that shows a run below the results, if one is requested. The run is simulated again, to record its
 /// history.
-pub(super) fn write(
+pub(crate) fn write(
     report: &Report,
     results: &str,
     scenario: &Scenario,
@@ -66,9 +66,9 @@ pub(super) fn write(
     let Some(path) = &report.path else { return Ok(()) };
     let command = again.command(&run.point, run);
     let text = format!("{results}\nThe page shows this run: {command}\n");
-    write_file(path, &play::report(&text, scenario, run)?)
+    write_file(path, &playground::report(&text, scenario, run)?)
 }
 
-pub(super) fn write_file(path: &Path, text: &str) -> anyhow::Result<()> {
+pub(crate) fn write_file(path: &Path, text: &str) -> anyhow::Result<()> {
     fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
 }

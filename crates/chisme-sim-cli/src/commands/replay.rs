@@ -6,21 +6,22 @@ use chisme_sim::Sweep;
 use chisme_terminal::{complain, out_if_read};
 
 use crate::args::ReplayArgs;
-use crate::files::Asked;
 use crate::interrupt::{EXIT_INTERRUPTED, stop_on_interrupt};
-use crate::{files, print, report};
+use crate::output::{report, results};
+use crate::scenarios::load;
+use crate::scenarios::load::Asked;
 
 /// Runs the scenario, prints the results and writes the requested report.
 pub(crate) fn replay(args: &ReplayArgs) -> anyhow::Result<ExitCode> {
     let Asked { again, scenario } =
-        files::load(&args.scenario, args.place.dir.as_deref(), &args.changes)?;
+        load::load(&args.scenario, args.place.dir.as_deref(), &args.changes)?;
     report::probe(&args.report)?;
     let mut sweep = Sweep::new([args.seed]);
     sweep.stop = stop_on_interrupt()?;
     // A scenario without a grid has one empty point.
     let point = scenario.points().remove(0);
     if !point.is_empty() {
-        let at = print::settings(&point);
+        let at = results::settings(&point);
         complain(&format!("at {at}, the first point of its grid: others come with --set"));
     }
     let Some(outcome) = sweep.run_one(&scenario, &point, args.seed) else {
@@ -28,9 +29,9 @@ pub(crate) fn replay(args: &ReplayArgs) -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::from(EXIT_INTERRUPTED));
     };
     if args.verbose {
-        out_if_read(&print::history(&scenario, &outcome)?)?;
+        out_if_read(&results::history(&scenario, &outcome)?)?;
     }
-    let results = print::run(&outcome, &again);
+    let results = results::run(&outcome, &again);
     out_if_read(&results)?;
     report::write(&args.report, &results, &scenario, &outcome, &again)?;
     Ok(if outcome.is_failure() { ExitCode::FAILURE } else { ExitCode::SUCCESS })

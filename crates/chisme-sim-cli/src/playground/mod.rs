@@ -31,7 +31,7 @@ use self::experiment::{DETECTORS, Experiment, LONGEST, Simulations, changed};
 use self::history::MAX_NODES;
 pub(crate) use self::page::report;
 use crate::args::{Changes, PlayArgs};
-use crate::files;
+use crate::scenarios::load;
 
 /// The port of the page, if it is free and the user names no other.
 const PORT: u16 = 4790;
@@ -58,9 +58,9 @@ pub(super) fn play(args: &PlayArgs) -> anyhow::Result<ExitCode> {
     let quiet = Scenario::parse("", QUIET).context("the built-in scenario")?;
     let plain = match &args.scenario {
         None => quiet.clone(),
-        Some(word) => files::load(word, args.place.dir.as_deref(), &Changes::none())?.scenario,
+        Some(word) => load::load(word, args.place.dir.as_deref(), &Changes::none())?.scenario,
     };
-    let set = files::point(&args.changes)?;
+    let set = load::point(&args.changes)?;
     let first = changed(&plain, &set).map_err(|error| UsageError::new(error.to_string()))?;
     if !is_playable(&first) {
         return Err(UsageError::new(format!(
@@ -68,7 +68,7 @@ pub(super) fn play(args: &PlayArgs) -> anyhow::Result<ExitCode> {
         ))
         .into());
     }
-    let (others, wrong) = files::all(args.place.dir.as_deref())?;
+    let (others, wrong) = load::all(args.place.dir.as_deref())?;
     for error in &wrong {
         complain(&format!("left out: {error}"));
     }

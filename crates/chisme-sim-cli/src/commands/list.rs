@@ -6,14 +6,14 @@ use std::process::ExitCode;
 use chisme_sim::scenario::Scenario;
 use chisme_terminal::{Cell, Table, complain, out_if_read, stdout_has_colours};
 
-use crate::files;
+use crate::scenarios::load;
 
 /// The exit status if a scenario file is invalid.
 const EXIT_INVALID: u8 = 2;
 
 /// Prints all scenarios, and an error for each invalid file.
 pub(crate) fn list(dir: Option<&Path>) -> anyhow::Result<ExitCode> {
-    let (scenarios, wrong) = files::all(dir)?;
+    let (scenarios, wrong) = load::all(dir)?;
     out_if_read(&(table(&scenarios) + "\n"))?;
     for error in &wrong {
         complain(&format!("error: {error}"));

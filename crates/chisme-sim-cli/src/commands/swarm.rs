@@ -13,18 +13,18 @@ use chisme_sim::scenario::Scenario;
 use chisme_sim::{Point, Sweep};
 use chisme_terminal::{UsageError, complain, out_if_read, with_causes};
 
-use crate::again::{Again, quoted};
 use crate::args::{Changes, SwarmArgs};
-use crate::files::{self, Asked};
+use crate::commands::run::shrink;
 use crate::interrupt::EXIT_INTERRUPTED;
-use crate::progress::Bar;
-use crate::run::shrink;
-use crate::{print, report};
+use crate::output::progress::Bar;
+use crate::output::{report, results};
+use crate::scenarios::load::{self, Asked};
+use crate::scenarios::replay_command::{Again, quoted};
 
 /// How often the time limit is checked.
 const LOOK: Duration = Duration::from_millis(100);
 
-pub(super) fn run(args: &SwarmArgs, stop: &Arc<AtomicBool>) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(args: &SwarmArgs, stop: &Arc<AtomicBool>) -> anyhow::Result<ExitCode> {
     let scenarios = RandomScenarios::new(args)?;
     report::probe_folder(&args.failures)?;
     let (done, failed) = search(args, &scenarios, stop);
@@ -130,7 +130,7 @@ impl RandomScenarios {
     fn new(args: &SwarmArgs) -> anyhow::Result<Self> {
         let Some(word) = &args.scenario else { return Ok(Self { ranges: None }) };
         let dir = args.place.dir.as_deref();
-        let Asked { scenario, .. } = files::load(word, dir, &Changes::none())?;
+        let Asked { scenario, .. } = load::load(word, dir, &Changes::none())?;
         if scenario.swarm.is_none() {
             let wrong = format!("{word:?} has no [swarm], which says within what is drawn");
             return Err(UsageError::new(wrong).into());
@@ -157,7 +157,7 @@ fn tell_failure(
     stop: &Arc<AtomicBool>,
 ) -> ExitCode {
     let cause = outcome.verdict.cause().unwrap_or_default();
-    let kind = print::verdict(&outcome.verdict);
+    let kind = results::verdict(&outcome.verdict);
     complain(&format!("{}, seed {}: {kind}: {cause}", scenario.name, outcome.seed));
     let mut text = scenario.to_toml();
     if args.shrink

@@ -12,26 +12,26 @@ use chisme_sim::scenario::{DetectorMode, Scenario};
 use chisme_sim::{Judged, Live, Results, Summary};
 use chisme_terminal::{Cell, Colour, Table};
 
-use crate::again::Again;
+use crate::scenarios::replay_command::Again;
 
 /// The maximum number of failures that are printed. Further ones are only counted.
 const MAX_TOLD: usize = 10;
 
 /// All results of one scenario and one detector.
-pub(super) struct Batch {
-    pub(super) scenario: Scenario,
+pub(crate) struct Batch {
+    pub(crate) scenario: Scenario,
     /// The scenario's arguments for the command that repeats a run.
-    pub(super) again: Again,
-    pub(super) results: Vec<Results>,
+    pub(crate) again: Again,
+    pub(crate) results: Vec<Results>,
 }
 
 impl Batch {
-    pub(super) fn runs(&self) -> impl Iterator<Item = &Outcome> {
+    pub(crate) fn runs(&self) -> impl Iterator<Item = &Outcome> {
         self.results.iter().flat_map(|results| &results.runs)
     }
 
     /// Returns the results of the targets, which apply to all seeds of a point together.
-    pub(super) fn judged(&self) -> Vec<Judged> {
+    pub(crate) fn judged(&self) -> Vec<Judged> {
         chisme_sim::judge_targets(&self.scenario, &self.results)
     }
 }
@@ -56,7 +56,7 @@ const HEADER: [&str; 15] = [
 ];
 
 /// Returns a table with a row for each scenario and point of its grid.
-pub(super) fn table(outcomes: &[Outcome], colours: bool) -> String {
+pub(crate) fn table(outcomes: &[Outcome], colours: bool) -> String {
     let points = by_point(outcomes);
     let mut table = Table::new(colours, &HEADER);
     for point in &points {
@@ -109,7 +109,7 @@ fn figures(all: &Summary) -> [String; 11] {
 }
 
 /// Lists the parameters of a point with their values.
-pub(super) fn settings<K: std::fmt::Display, V: std::fmt::Display>(
+pub(crate) fn settings<K: std::fmt::Display, V: std::fmt::Display>(
     point: impl IntoIterator<Item = (K, V)>,
 ) -> String {
     let settings = point.into_iter().map(|(key, value)| format!("{key}={value}"));
@@ -117,7 +117,7 @@ pub(super) fn settings<K: std::fmt::Display, V: std::fmt::Display>(
 }
 
 /// Returns the name of a scenario, marked if it runs the baseline.
-pub(super) fn title(scenario: &Scenario) -> String {
+pub(crate) fn title(scenario: &Scenario) -> String {
     match scenario.detector {
         DetectorMode::Chisme => scenario.name.clone(),
         DetectorMode::Baseline => format!("{} (foca alone)", scenario.name),
@@ -125,7 +125,7 @@ pub(super) fn title(scenario: &Scenario) -> String {
 }
 
 /// Returns the failed runs, each with its cause and the command that repeats it.
-pub(super) fn failures(batches: &[Batch]) -> String {
+pub(crate) fn failures(batches: &[Batch]) -> String {
     let mut text = String::new();
     let mut failed = 0;
     for batch in batches {
@@ -150,7 +150,7 @@ pub(super) fn failures(batches: &[Batch]) -> String {
 }
 
 /// Returns the results of the targets, one per line.
-pub(super) fn targets(judged: &[Judged]) -> String {
+pub(crate) fn targets(judged: &[Judged]) -> String {
     let mut text = String::new();
     for judged in judged {
         let place = judged.place();
@@ -162,7 +162,7 @@ pub(super) fn targets(judged: &[Judged]) -> String {
 }
 
 /// Returns the known misses of each scenario, with the worst value.
-pub(super) fn known_misses(batches: &[Batch]) -> String {
+pub(crate) fn known_misses(batches: &[Batch]) -> String {
     let mut text = String::new();
     for batch in batches {
         if batch.scenario.detector == DetectorMode::Baseline {
@@ -227,7 +227,7 @@ fn with_unit(value: f64, unit: &str) -> String {
 }
 
 /// Returns all results of one run.
-pub(super) fn run(outcome: &Outcome, again: &Again) -> String {
+pub(crate) fn run(outcome: &Outcome, again: &Again) -> String {
     let mut text = String::new();
     for line in &outcome.expectations {
         _ = writeln!(text, "{}  {}", mark(line), expectation(line));
@@ -248,7 +248,7 @@ pub(super) fn run(outcome: &Outcome, again: &Again) -> String {
 }
 
 /// Simulates a run again, and returns its history. Times count from the start of the nodes.
-pub(super) fn history(scenario: &Scenario, run: &Outcome) -> anyhow::Result<String> {
+pub(crate) fn history(scenario: &Scenario, run: &Outcome) -> anyhow::Result<String> {
     let scenario = scenario.at(&run.point)?;
     let mut live = Live::new(&scenario, run.seed)?;
     let start = live.start();
@@ -312,7 +312,7 @@ fn view_change(change: &Change, names: &[String]) -> String {
 }
 
 /// Returns the text for a verdict.
-pub(super) const fn verdict(verdict: &Verdict) -> &'static str {
+pub(crate) const fn verdict(verdict: &Verdict) -> &'static str {
     match verdict {
         Verdict::Passed => "passed",
         Verdict::Unexpected(_) => "missed",

@@ -1,0 +1,6 @@
+//! The commands of `chisme-sim`, one in each file.
+
+pub(crate) mod list;
+pub(crate) mod replay;
+pub(crate) mod run;
+pub(crate) mod swarm;
