@@ -1,0 +1,307 @@
+//! Simulates the experiments that the page requests.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::thread;
+use std::time::Duration;
+
+use anyhow::{Context, ensure};
+use chisme_sim::scenario::{Scenario, ScenarioError};
+use chisme_sim::{Live, Point};
+use serde::Deserialize;
+use toml::{Table, Value};
+
+use super::experiment::{COUNT_EVERY, DETECTORS, Detector, Experiment};
+use super::history::{History, MAX_NODES, Network, Part, ShownNodes, faults_of, micros};
+use super::page;
+
+/// The maximum number of faults that the page adds.
+const MAX_FAULTS: usize = 500;
+
+/// The maximum virtual duration.
+pub(super) const LONGEST: Duration = Duration::from_secs(60 * 60);
+
+/// The maximum number of paused simulations. Others start again from the beginning when they are needed.
+const MAX_PAUSED: usize = 4;
+
+/// A request for the history of an experiment from one moment to another, in microseconds.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Request {
+    experiment: Experiment,
+    /// The end of the history that the page has, or -1 if it has none.
+    from: i64,
+    to: u64,
+}
+
+/// The simulations of all pages.
+pub(super) struct Simulations {
+    /// The scenarios that an experiment can begin with.
+    scenarios: BTreeMap<String, Scenario>,
+    /// The latest one is the last. Its lock is held during all work, so that pages wait for each other.
+    paused: Mutex<Vec<Simulation>>,
+}
+
+/// An experiment that was simulated until `at`.
+struct Simulation {
+    experiment: Experiment,
+    network: Network,
+    at: i64,
+    runs: Vec<Live>,
+}
+
+/// Returns a scenario with other settings, at the first point of its grid.
+pub(super) fn changed(scenario: &Scenario, set: &Point) -> Result<Scenario, ScenarioError> {
+    let scenario = scenario.with(set)?;
+    scenario.at(&scenario.points().remove(0))
+}
+
+impl Simulations {
+    pub(super) const fn new(scenarios: BTreeMap<String, Scenario>) -> Self {
+        Self { scenarios, paused: Mutex::new(Vec::new()) }
+    }
+
+    pub(super) fn scenarios(&self) -> impl Iterator<Item = &Scenario> {
+        self.scenarios.values()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Vec<Simulation>> {
+        self.paused.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Simulates a part of an experiment. If no simulation of it is paused at `from`, another one starts from the
+    /// beginning: the same experiment always has the same history.
+    pub(super) fn history(&self, request: Request) -> anyhow::Result<History> {
+        let Request { experiment, from, to } = request;
+        let to = Duration::from_micros(to);
+        ensure!(to <= LONGEST, "the playground ends after one hour");
+        ensure!(from <= micros(to), "the requested part ends before it starts");
+        let mut paused = self.lock();
+        let place = paused.iter().position(|one| one.at == from && one.experiment == experiment);
+        let mut simulation = match place {
+            Some(place) => paused.remove(place),
+            None => self.start(experiment, from)?,
+        };
+        let history = simulation.advance_to(to);
+        paused.push(simulation);
+        let surplus = paused.len().saturating_sub(MAX_PAUSED);
+        paused.drain(..surplus);
+        Ok(history)
+    }
+
+    /// Starts an experiment, and simulates what the page knows already: nothing if `from` is negative.
+    fn start(&self, experiment: Experiment, from: i64) -> anyhow::Result<Simulation> {
+        let mut network = None;
+        let mut runs = Vec::new();
+        for detector in &experiment.detectors {
+            let scenario = self.scenario(&experiment, detector)?;
+            network.get_or_insert(Network::of(&scenario));
+            runs.push(Live::new(&scenario, experiment.seed)?);
+        }
+        let network = network.context("there is no detector")?;
+        let mut simulation = Simulation { experiment, network, at: -1, runs };
+        if let Ok(from) = u64::try_from(from) {
+            simulation.advance_to(Duration::from_micros(from));
+        }
+        Ok(simulation)
+    }
+
+    /// Returns the scenario of an experiment, with the settings of a detector.
+    fn scenario(&self, experiment: &Experiment, detector: &str) -> anyhow::Result<Scenario> {
+        ensure!(
+            (3..=MAX_NODES).contains(&experiment.nodes),
+            "a cluster has 3 to {MAX_NODES} nodes"
+        );
+        ensure!(experiment.faults.len() <= MAX_FAULTS, "at most {MAX_FAULTS} faults are possible");
+        ensure!(experiment.detectors.len() <= DETECTORS.len(), "there are too many detectors");
+        let name = &experiment.scenario;
+        let base = self.scenarios.get(name).with_context(|| {
+            format!("there is no scenario {name:?} here: start `chisme-sim play` with its file")
+        })?;
+        let base = changed(base, &experiment.set)?;
+        ensure!(base.swarm.is_none(), "random scenarios cannot be played");
+        let mut faults = faults(&base);
+        faults.extend(experiment.faults.iter().cloned().map(Value::Table));
+        // The expectations of the scenario are for its own nodes and faults.
+        let mut point = BTreeMap::from([
+            ("nodes.count".to_owned(), Value::Integer(i64::try_from(experiment.nodes)?)),
+            ("fault".to_owned(), Value::Array(faults)),
+            ("all_faults_happen".to_owned(), Value::Boolean(false)),
+            ("expect".to_owned(), Value::Table(Table::new())),
+            ("target".to_owned(), Value::Array(Vec::new())),
+            ("known_misses".to_owned(), Value::Array(Vec::new())),
+        ]);
+        for (key, value) in Detector::find(detector)?.settings {
+            point.insert((*key).to_owned(), (*value).into());
+        }
+        Ok(base.with(&point)?)
+    }
+
+    /// Returns the text of a scenario file that repeats an experiment.
+    pub(super) fn save(&self, experiment: &Experiment) -> anyhow::Result<String> {
+        let detector = experiment.detectors.first().context("there is no detector")?;
+        let seed = experiment.seed.to_string();
+        let about = [
+            ("why", "A session in the playground."),
+            ("expected", "The same history as in the session."),
+            ("source", "none"),
+            ("seeds", &seed),
+        ];
+        let about = about.map(|(key, text)| (key.to_owned(), text.into()));
+        let scenario = self.scenario(experiment, detector)?.with(&about.into())?;
+        let mut again = "# chisme-sim run playground.toml --report report.html\n".to_owned();
+        for other in experiment.detectors.iter().skip(1) {
+            let other = Detector::find(other)?;
+            again += &format!("# {}: chisme-sim run playground.toml", other.title);
+            for (key, value) in other.settings {
+                again += &format!(" --set '{key}=\"{value}\"'");
+            }
+            again += "\n";
+        }
+        let mut table: Table = scenario.to_toml().parse().expect("a scenario is valid TOML");
+        table.retain(|_, value| !is_empty(value));
+        Ok(format!("{again}{table}"))
+    }
+
+    /// Returns a page that shows an experiment until a moment, and needs no server.
+    pub(super) fn report(&self, request: Request) -> anyhow::Result<String> {
+        let text = self.save(&request.experiment)?;
+        let length = Duration::from_micros(request.to);
+        let mut experiment = request.experiment.clone();
+        let history = self.history(request)?;
+        // The page has them from the history.
+        experiment.faults.clear();
+        let names = (0..experiment.nodes).map(|node| format!("n{node}")).collect();
+        Ok(page::with_history(&text, &experiment, names, length, &history))
+    }
+}
+
+/// Returns whether a value says no more than the default.
+fn is_empty(value: &Value) -> bool {
+    match value {
+        Value::Array(list) => list.is_empty(),
+        Value::Table(table) => table.is_empty(),
+        _ => false,
+    }
+}
+
+/// Returns the faults of a scenario, as its file has them.
+fn faults(scenario: &Scenario) -> Vec<Value> {
+    let table: Table = scenario.to_toml().parse().expect("a scenario is valid TOML");
+    table.get("fault").and_then(Value::as_array).cloned().unwrap_or_default()
+}
+
+impl Simulation {
+    /// Runs all detectors, each in a thread of its own, and returns what happens.
+    fn advance_to(&mut self, to: Duration) -> History {
+        self.at = micros(to);
+        let shown = &ShownNodes((0..self.experiment.nodes).collect());
+        let mut parts = Vec::new();
+        thread::scope(|scope| {
+            let mut threads = Vec::new();
+            for (run, detector) in self.runs.iter_mut().zip(&self.experiment.detectors) {
+                threads.push(scope.spawn(move || Part::of(detector, run, to, COUNT_EVERY, shown)));
+            }
+            for thread in threads {
+                parts.push(thread.join().expect("a run catches its panics"));
+            }
+        });
+        let faults = faults_of(&self.runs[0], shown);
+        History { network: self.network.clone(), faults, runs: parts }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const QUIET: &str = "why = ''\nexpected = ''\nsource = ''\nnodes = { count = 6 }";
+
+    fn simulations() -> Simulations {
+        let scenario = Scenario::parse("quiet", QUIET).expect("valid");
+        Simulations::new(BTreeMap::from([("quiet".to_owned(), scenario)]))
+    }
+
+    fn experiment(faults: &str) -> Experiment {
+        let mut table: Table = faults.parse().expect("TOML");
+        let faults = table.remove("fault").map(|faults| faults.try_into().expect("tables"));
+        Experiment {
+            scenario: "quiet".to_owned(),
+            set: Point::new(),
+            nodes: 6,
+            seed: 3,
+            detectors: vec!["chisme".to_owned(), "foca".to_owned()],
+            faults: faults.unwrap_or_default(),
+        }
+    }
+
+    const CUT: &str = "[[fault]]\nat = '1500000us'\nfor = '6s'\ncut = { off = 'node[0]+node[1]' }";
+
+    /// The page asks for small parts, and after a change from the middle on.
+    #[test]
+    fn parts_have_the_history_of_the_whole() {
+        let simulations = simulations();
+        let ask = |from, to| {
+            let request = Request { experiment: experiment(CUT), from, to };
+            simulations.history(request).expect("valid").runs
+        };
+        let all = ask(-1, 9_000_000);
+        let first = ask(-1, 4_000_000);
+        let next = ask(4_000_000, 6_000_000);
+        // The request for this moment has already ended its simulation.
+        let last = ask(6_000_000, 9_000_000);
+        for (n, whole) in all.iter().enumerate() {
+            let parts = [&first[n], &next[n], &last[n]];
+            let changes: Vec<_> = parts.iter().flat_map(|part| part.changes.clone()).collect();
+            assert!(changes.len() > 30 && changes == whole.changes, "{}", whole.detector);
+            assert_eq!(last[n].counts.last(), whole.counts.last());
+        }
+    }
+
+    /// A page sends the number 1.0 back as 1.
+    #[test]
+    fn changed_settings_come_back_from_the_page() {
+        let set = r#"{ "network.duplicate": 1, "network.loss": 0.25 }"#;
+        let experiment =
+            Experiment { set: serde_json::from_str(set).expect("JSON"), ..experiment("") };
+        let answer = simulations().history(Request { experiment, from: -1, to: 1_000_000 });
+        let answer = answer.expect("valid");
+        assert_eq!((answer.network.loss, &*answer.network.latency), (0.25, "0.2 to 2 ms"));
+    }
+
+    #[test]
+    fn saved_scenario_has_the_history_of_the_session() {
+        let simulations = simulations();
+        let text = simulations.save(&experiment(CUT)).expect("valid");
+        let saved = Scenario::parse("saved", &text).expect("valid");
+        assert_eq!(saved.seeds, 3..=3);
+        let mut again = Live::new(&saved, 3).expect("valid");
+        let shown = ShownNodes((0..6).collect());
+        let end = Duration::from_secs(9);
+        let again = Part::of("chisme", &mut again, end, COUNT_EVERY, &shown);
+        let request = Request { experiment: experiment(CUT), from: -1, to: 9_000_000 };
+        let session = simulations.history(request).expect("valid").runs.remove(0);
+        assert_eq!(again.flights, session.flights);
+        let request = Request { experiment: experiment(CUT), from: -1, to: 9_000_000 };
+        assert!(simulations.report(request).expect("valid").contains("foca alone"));
+    }
+
+    #[test]
+    fn impossible_experiments_are_refused() {
+        let simulations = simulations();
+        let refused = |change: fn(&mut Experiment)| {
+            let mut experiment = experiment("");
+            change(&mut experiment);
+            let request = Request { experiment, from: -1, to: 1 };
+            simulations.history(request).expect_err("it is impossible").to_string()
+        };
+        assert!(refused(|one| one.nodes = 1_000).contains("3 to 64"));
+        assert!(refused(|one| one.scenario = "../x".to_owned()).contains("no scenario"));
+        assert!(refused(|one| one.detectors.clear()).contains("no detector"));
+        assert!(refused(|one| one.detectors = vec!["foca".to_owned(); 9]).contains("too many"));
+        let everybody = |one: &mut Experiment| {
+            one.faults = vec!["cut = { off = 'all' }".parse().expect("TOML")];
+        };
+        assert!(refused(everybody).contains("everybody"));
+    }
+}
