@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::{Args, Parser, Subcommand};
 
 /// The default folder for scenarios.
-pub(super) const USUAL_DIR: &str = "simulations";
+pub(super) const DEFAULT_DIR: &str = "simulations";
 
 /// The maximum number of seeds of one command.
 const MAX_SEEDS: u64 = 1_000_000;
@@ -39,13 +39,13 @@ pub(crate) enum Command {
     #[command(after_help = "Examples:\n  chisme-sim run split-half-heal\n  \
         chisme-sim run simulations/*.toml --seeds 1..50 --report all.html\n  \
         chisme-sim run steady-loss --set network.loss=0.15 --baseline\n\n\
-        Exit status: 0 if all runs have passed, 1 if not, 2 if the question was wrong, 130 after Ctrl-C.")]
+        Exit status: 0 if all runs have passed, 1 if not, 2 after a usage error, 130 after Ctrl-C.")]
     Run(Box<RunArgs>),
     /// List the scenarios and the purpose of each.
     #[command(after_help = "Example:\n  chisme-sim list")]
     List {
         #[command(flatten)]
-        place: Place,
+        scenario_dir: ScenarioDir,
     },
     /// Print the text of a scenario, as a template for another one.
     #[command(
@@ -56,7 +56,7 @@ pub(crate) enum Command {
         #[arg(value_name = "FILE|NAME")]
         scenario: String,
         #[command(flatten)]
-        place: Place,
+        scenario_dir: ScenarioDir,
     },
     /// Run one scenario with one seed, and print all results.
     #[command(after_help = "Examples:\n  chisme-sim replay split-half-heal --seed 7 -v\n  \
@@ -71,23 +71,23 @@ pub(crate) enum Command {
 
 /// Selects the folder of the scenarios.
 #[derive(Args, Clone, Debug)]
-pub(crate) struct Place {
+pub(crate) struct ScenarioDir {
     /// The folder with the scenarios. [default: simulations, if it exists here; then the built-in
     /// scenarios]
     #[arg(long, value_name = "DIR", env = "CHISME_SIM_DIR")]
     pub(crate) dir: Option<PathBuf>,
 }
 
-/// Changes to a scenario.
+/// Overrides to a scenario.
 #[derive(Args, Clone, Debug)]
-pub(crate) struct Changes {
+pub(crate) struct Overrides {
     /// Change a setting: the path of a key and a TOML value (repeatable), such as network.loss=0.2,
     /// fault.0.for=1m or nodes.count=64.
     #[arg(long, value_name = "KEY=VALUE")]
     pub(crate) set: Vec<String>,
 }
 
-impl Changes {
+impl Overrides {
     pub(crate) const fn none() -> Self {
         Self { set: Vec::new() }
     }
@@ -108,9 +108,9 @@ pub(crate) struct PlayArgs {
     #[arg(value_name = "FILE|NAME")]
     pub(crate) scenario: Option<String>,
     #[command(flatten)]
-    pub(crate) place: Place,
+    pub(crate) scenario_dir: ScenarioDir,
     #[command(flatten)]
-    pub(crate) changes: Changes,
+    pub(crate) overrides: Overrides,
     /// The seed.
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub(crate) seed: u64,
@@ -126,7 +126,7 @@ pub(crate) struct RunArgs {
     #[arg(value_name = "FILE|NAME", required = true)]
     pub(crate) scenarios: Vec<String>,
     #[command(flatten)]
-    pub(crate) place: Place,
+    pub(crate) scenario_dir: ScenarioDir,
     /// The seeds, both ends included. [default: those of the scenario]
     #[arg(long, value_name = "FROM..TO", value_parser = seeds)]
     pub(crate) seeds: Option<(u64, u64)>,
@@ -134,7 +134,7 @@ pub(crate) struct RunArgs {
     #[arg(long, value_name = "N", value_parser = jobs)]
     pub(crate) jobs: Option<NonZero<usize>>,
     #[command(flatten)]
-    pub(crate) changes: Changes,
+    pub(crate) overrides: Overrides,
     /// Run everything a second time with foca alone, on the same simulated network.
     #[arg(long)]
     pub(crate) baseline: bool,
@@ -156,12 +156,12 @@ pub(crate) struct ReplayArgs {
     #[arg(value_name = "FILE|NAME")]
     pub(crate) scenario: String,
     #[command(flatten)]
-    pub(crate) place: Place,
+    pub(crate) scenario_dir: ScenarioDir,
     /// The seed.
     #[arg(long, value_name = "N")]
     pub(crate) seed: u64,
     #[command(flatten)]
-    pub(crate) changes: Changes,
+    pub(crate) overrides: Overrides,
     /// Print a line for each change of a view and of a process.
     #[arg(long, short)]
     pub(crate) verbose: bool,
@@ -177,7 +177,7 @@ pub(crate) struct SwarmArgs {
     #[arg(value_name = "FILE|NAME")]
     pub(crate) scenario: Option<String>,
     #[command(flatten)]
-    pub(crate) place: Place,
+    pub(crate) scenario_dir: ScenarioDir,
     /// Stop after this time. [default: never, until Ctrl-C]
     #[arg(long = "for", value_name = "TIME", value_parser = time)]
     pub(crate) limit: Option<Duration>,

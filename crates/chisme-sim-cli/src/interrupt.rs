@@ -12,10 +12,10 @@ pub(crate) const EXIT_INTERRUPTED: u8 = 130;
 /// printed. A second Ctrl-C ends the process.
 pub(crate) fn stop_on_interrupt() -> anyhow::Result<Arc<AtomicBool>> {
     let stop = Arc::new(AtomicBool::new(false));
-    let told = Arc::clone(&stop);
+    let flag = Arc::clone(&stop);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     std::thread::Builder::new()
-        .spawn(move || runtime.block_on(wait(&told)))
+        .spawn(move || runtime.block_on(wait(&flag)))
         .context("cannot start a thread")?;
     Ok(stop)
 }

@@ -1,15 +1,24 @@
 //! The program `chisme-sim`: simulates whole clusters under virtual time, on the terminal and in a browser.
 //!
-//! `args` defines the command line. `files` finds and reads scenarios, and `shipped` has the built-in ones. Each command
-//! has a module: `list`, `run`, `replay`, `swarm` and `play`. `print` and `progress` write to the terminal, `report`
-//! writes a page, and `again` builds the command that repeats a run. The simulator itself is the library `chisme-sim`.
+//! The simulator itself is the library `chisme-sim`.
 
-mod args;
+// The modules, from the bottom up. Each imports only lower layers (`tests/architecture`).
+
+// Layer 1: what the user asks for.
+mod args; // the command line
+mod interrupt; // Ctrl-C
+
+// Layer 2: the input.
+mod scenarios; // finds scenarios by name, folder or path, and reads them
+
+// Layer 3: the page.
+mod playground; // its server, its simulations, and the page as a single file
+
+// Layer 4: the output.
+mod output; // tables, progress bars and reports
+
+// Layer 5: the commands.
 mod commands;
-mod interrupt;
-mod output;
-mod playground;
-mod scenarios;
 
 use std::process::ExitCode;
 
@@ -32,9 +41,9 @@ fn run_command(command: Command) -> anyhow::Result<ExitCode> {
     match command {
         Command::Play(args) => playground::play(&args),
         Command::Run(args) => run::run(&args),
-        Command::List { place } => list::list(place.dir.as_deref()),
-        Command::Show { scenario, place } => {
-            out_if_read(&load::text(&scenario, place.dir.as_deref())?)?;
+        Command::List { scenario_dir } => list::list(scenario_dir.dir.as_deref()),
+        Command::Show { scenario, scenario_dir } => {
+            out_if_read(&load::text(&scenario, scenario_dir.dir.as_deref())?)?;
             Ok(ExitCode::SUCCESS)
         }
         Command::Replay(args) => replay::replay(&args),

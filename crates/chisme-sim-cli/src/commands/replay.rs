@@ -9,12 +9,12 @@ use crate::args::ReplayArgs;
 use crate::interrupt::{EXIT_INTERRUPTED, stop_on_interrupt};
 use crate::output::{report, results};
 use crate::scenarios::load;
-use crate::scenarios::load::Asked;
+use crate::scenarios::load::Loaded;
 
 /// Runs the scenario, prints the results and writes the requested report.
 pub(crate) fn replay(args: &ReplayArgs) -> anyhow::Result<ExitCode> {
-    let Asked { again, scenario } =
-        load::load(&args.scenario, args.place.dir.as_deref(), &args.changes)?;
+    let Loaded { replay, scenario } =
+        load::load(&args.scenario, args.scenario_dir.dir.as_deref(), &args.overrides)?;
     report::probe(&args.report)?;
     let mut sweep = Sweep::new([args.seed]);
     sweep.stop = stop_on_interrupt()?;
@@ -31,8 +31,8 @@ pub(crate) fn replay(args: &ReplayArgs) -> anyhow::Result<ExitCode> {
     if args.verbose {
         out_if_read(&results::history(&scenario, &outcome)?)?;
     }
-    let results = results::run(&outcome, &again);
+    let results = results::run(&outcome, &replay);
     out_if_read(&results)?;
-    report::write(&args.report, &results, &scenario, &outcome, &again)?;
+    report::write(&args.report, &results, &scenario, &outcome, &replay)?;
     Ok(if outcome.is_failure() { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }

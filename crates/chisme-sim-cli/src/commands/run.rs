@@ -17,29 +17,29 @@ use crate::output::progress::Bar;
 use crate::output::results::Batch;
 use crate::output::{report, results};
 use crate::scenarios::load;
-use crate::scenarios::load::Asked;
-use crate::scenarios::replay_command::Again;
+use crate::scenarios::load::Loaded;
+use crate::scenarios::replay_command::ReplayCommand;
 
 /// Runs all scenarios, prints the results and writes the requested report.
 pub(crate) fn run(args: &RunArgs) -> anyhow::Result<ExitCode> {
     // Read all scenarios before the first run.
-    let mut asked = Vec::new();
+    let mut loaded = Vec::new();
     for word in &args.scenarios {
-        asked.push(load::load(word, args.place.dir.as_deref(), &args.changes)?);
+        loaded.push(load::load(word, args.scenario_dir.dir.as_deref(), &args.overrides)?);
     }
-    refuse_equal_names(&asked)?;
+    reject_duplicate_names(&loaded)?;
     if args.baseline {
-        asked = with_baseline(asked)?;
+        loaded = with_baseline(loaded)?;
     }
     report::probe(&args.report)?;
     let stop = stop_on_interrupt()?;
     let mut batches = Vec::new();
-    for Asked { again, scenario } in asked {
+    for Loaded { replay, scenario } in loaded {
         if stop.load(Ordering::Relaxed) {
             break;
         }
         let results = sweep(args, &scenario, &stop);
-        batches.push(Batch { scenario, again, results });
+        batches.push(Batch { scenario, replay, results });
     }
     let judged: Vec<Judged> = batches.iter().flat_map(Batch::judged).collect();
     print_results(args, &batches, &judged, &stop)?;
@@ -58,8 +58,8 @@ pub(crate) fn run(args: &RunArgs) -> anyhow::Result<ExitCode> {
 }
 
 /// Fails if two scenarios have the same name, because the tables group runs by name.
-fn refuse_equal_names(asked: &[Asked]) -> Result<(), UsageError> {
-    let mut names: Vec<&str> = asked.iter().map(|one| one.scenario.name.as_str()).collect();
+fn reject_duplicate_names(loaded: &[Loaded]) -> Result<(), UsageError> {
+    let mut names: Vec<&str> = loaded.iter().map(|one| one.scenario.name.as_str()).collect();
     names.sort_unstable();
     for pair in names.windows(2) {
         if pair[0] == pair[1] {
@@ -73,14 +73,14 @@ fn refuse_equal_names(asked: &[Asked]) -> Result<(), UsageError> {
 }
 
 /// Adds a copy of each scenario that uses foca without the extensions of this project.
-fn with_baseline(asked: Vec<Asked>) -> anyhow::Result<Vec<Asked>> {
+fn with_baseline(loaded: Vec<Loaded>) -> anyhow::Result<Vec<Loaded>> {
     let baseline: Point =
         [("detector".to_owned(), toml::Value::String("baseline".to_owned()))].into();
     let mut both = Vec::new();
-    for one in asked {
+    for one in loaded {
         let other = one.scenario.with(&baseline)?;
-        let again = one.again.clone();
-        both.extend([one, Asked { again, scenario: other }]);
+        let replay = one.replay.clone();
+        both.extend([one, Loaded { replay, scenario: other }]);
     }
     Ok(both)
 }
@@ -169,7 +169,7 @@ fn write_report(
     }
     match chosen {
         Some((batch, run)) => {
-            report::write(&args.report, results, &batch.scenario, run, &batch.again)
+            report::write(&args.report, results, &batch.scenario, run, &batch.replay)
         }
         None => Ok(()),
     }
@@ -181,8 +181,8 @@ fn shrink_first(batches: &[Batch], stop: &Arc<AtomicBool>) -> Option<Shrunk> {
         let Some(run) = batch.runs().find(|run| run.is_failure()) else { continue };
         let shrunk = shrink(&batch.scenario, run, stop)?;
         let file = format!("{}.toml", shrunk.scenario.name);
-        let again = Again::file(Path::new(&file)).command(&Point::new(), &shrunk.outcome);
-        complain(&format!("shrunk: save it as {file}\n    again: {again}"));
+        let replay = ReplayCommand::file(Path::new(&file)).for_run(&Point::new(), &shrunk.outcome);
+        complain(&format!("shrunk: save it as {file}\n    again: {replay}"));
         return Some(shrunk);
     }
     complain("nothing to shrink: no run has failed by itself; a target is of all seeds together");

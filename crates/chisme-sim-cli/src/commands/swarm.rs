@@ -13,16 +13,16 @@ use chisme_sim::scenario::Scenario;
 use chisme_sim::{Point, Sweep};
 use chisme_terminal::{UsageError, complain, out_if_read, with_causes};
 
-use crate::args::{Changes, SwarmArgs};
+use crate::args::{Overrides, SwarmArgs};
 use crate::commands::run::shrink;
 use crate::interrupt::EXIT_INTERRUPTED;
 use crate::output::progress::Bar;
 use crate::output::{report, results};
-use crate::scenarios::load::{self, Asked};
-use crate::scenarios::replay_command::{Again, quoted};
+use crate::scenarios::load::{self, Loaded};
+use crate::scenarios::replay_command::{ReplayCommand, quoted};
 
 /// How often the time limit is checked.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(crate) fn run(args: &SwarmArgs, stop: &Arc<AtomicBool>) -> anyhow::Result<ExitCode> {
     let scenarios = RandomScenarios::new(args)?;
@@ -31,7 +31,7 @@ pub(crate) fn run(args: &SwarmArgs, stop: &Arc<AtomicBool>) -> anyhow::Result<Ex
     out_if_read(&format!("{done} scenarios, {} failed\n", u8::from(failed.is_some())))?;
     if let Some(outcome) = failed {
         let scenario = scenarios.draw(outcome.seed);
-        return Ok(tell_failure(args, &scenario, &outcome, stop));
+        return Ok(report_failure(args, &scenario, &outcome, stop));
     }
     if stop.load(Ordering::Relaxed) {
         complain("interrupted: none of them has failed by then");
@@ -81,7 +81,7 @@ fn collect(
         if is_late || stop.load(Ordering::Relaxed) || failed.is_some() {
             is_over.store(true, Ordering::Relaxed);
         }
-        match outcomes.recv_timeout(LOOK) {
+        match outcomes.recv_timeout(POLL_INTERVAL) {
             Ok(outcome) => {
                 done += 1;
                 bar.count(done);
@@ -129,8 +129,8 @@ struct RandomScenarios {
 impl RandomScenarios {
     fn new(args: &SwarmArgs) -> anyhow::Result<Self> {
         let Some(word) = &args.scenario else { return Ok(Self { ranges: None }) };
-        let dir = args.place.dir.as_deref();
-        let Asked { scenario, .. } = load::load(word, dir, &Changes::none())?;
+        let dir = args.scenario_dir.dir.as_deref();
+        let Loaded { scenario, .. } = load::load(word, dir, &Overrides::none())?;
         if scenario.swarm.is_none() {
             let wrong = format!("{word:?} has no [swarm], which says within what is drawn");
             return Err(UsageError::new(wrong).into());
@@ -150,7 +150,7 @@ impl RandomScenarios {
 }
 
 /// Reports a failure, writes its scenario to a file, and prints the command that runs it again.
-fn tell_failure(
+fn report_failure(
     args: &SwarmArgs,
     scenario: &Scenario,
     outcome: &Outcome,
@@ -168,25 +168,25 @@ fn tell_failure(
     let path = args.failures.join(format!("{}.toml", scenario.name));
     match report::write_file(&path, &text) {
         Ok(()) => {
-            let again = Again::file(&path).command(&Point::new(), outcome);
-            complain(&format!("    again: {again}"));
+            let replay = ReplayCommand::file(&path).for_run(&Point::new(), outcome);
+            complain(&format!("    again: {replay}"));
         }
         Err(error) => {
             // Keep the exit status of the failure: its seed gives the same scenario again, so the
             // file is not essential.
             complain(&format!("error: {}", with_causes(error.as_ref())));
-            complain(&format!("    again: {}", draw_again(args, outcome.seed)));
+            complain(&format!("    again: {}", swarm_command(args, outcome.seed)));
         }
     }
     ExitCode::FAILURE
 }
 
 /// Returns the command that creates and runs the scenario of a seed again.
-fn draw_again(args: &SwarmArgs, seed: u64) -> String {
+fn swarm_command(args: &SwarmArgs, seed: u64) -> String {
     let mut command = "chisme-sim swarm".to_owned();
     if let Some(word) = &args.scenario {
         command += &format!(" {}", quoted(word));
-        if let Some(dir) = &args.place.dir {
+        if let Some(dir) = &args.scenario_dir.dir {
             command += &format!(" --dir {}", quoted(&dir.display().to_string()));
         }
     }

@@ -11,7 +11,7 @@ use chisme_terminal::{UsageError, system};
 
 use crate::args::Report;
 use crate::playground;
-use crate::scenarios::replay_command::Again;
+use crate::scenarios::replay_command::ReplayCommand;
 
 /// Checks before the first run that the requested report can be written.
 pub(crate) fn probe(report: &Report) -> Result<(), UsageError> {
@@ -61,10 +61,10 @@ pub(crate) fn write(
     results: &str,
     scenario: &Scenario,
     run: &Outcome,
-    again: &Again,
+    replay: &ReplayCommand,
 ) -> anyhow::Result<()> {
     let Some(path) = &report.path else { return Ok(()) };
-    let command = again.command(&run.point, run);
+    let command = replay.for_run(&run.point, run);
     let text = format!("{results}\nThe page shows this run: {command}\n");
     write_file(path, &playground::report(&text, scenario, run)?)
 }

@@ -12,16 +12,16 @@ use chisme_sim::scenario::{DetectorMode, Scenario};
 use chisme_sim::{Judged, Live, Results, Summary};
 use chisme_terminal::{Cell, Colour, Table};
 
-use crate::scenarios::replay_command::Again;
+use crate::scenarios::replay_command::ReplayCommand;
 
 /// The maximum number of failures that are printed. Further ones are only counted.
-const MAX_TOLD: usize = 10;
+const MAX_PRINTED_FAILURES: usize = 10;
 
 /// All results of one scenario and one detector.
 pub(crate) struct Batch {
     pub(crate) scenario: Scenario,
     /// The scenario's arguments for the command that repeats a run.
-    pub(crate) again: Again,
+    pub(crate) replay: ReplayCommand,
     pub(crate) results: Vec<Results>,
 }
 
@@ -134,17 +134,17 @@ pub(crate) fn failures(batches: &[Batch]) -> String {
                 continue;
             }
             failed += 1;
-            if failed > MAX_TOLD {
+            if failed > MAX_PRINTED_FAILURES {
                 continue;
             }
             let cause = run.verdict.cause().unwrap_or_default();
             let name = title(&batch.scenario);
             _ = writeln!(text, "{name}, seed {}: {}: {cause}", run.seed, verdict(&run.verdict));
-            _ = writeln!(text, "    again: {}", batch.again.command(&run.point, run));
+            _ = writeln!(text, "    again: {}", batch.replay.for_run(&run.point, run));
         }
     }
-    if failed > MAX_TOLD {
-        _ = writeln!(text, "and {} more", failed - MAX_TOLD);
+    if failed > MAX_PRINTED_FAILURES {
+        _ = writeln!(text, "and {} more", failed - MAX_PRINTED_FAILURES);
     }
     text
 }
@@ -155,7 +155,7 @@ pub(crate) fn targets(judged: &[Judged]) -> String {
     for judged in judged {
         let place = judged.place();
         for line in &judged.expectations {
-            _ = writeln!(text, "{}  {place}: {}", mark(line), expectation(line));
+            _ = writeln!(text, "{}  {place}: {}", status_label(line), expectation(line));
         }
     }
     text
@@ -204,7 +204,7 @@ fn worst_miss<'a>(batch: &'a Batch, name: &str) -> Option<&'a Expectation> {
 }
 
 /// Returns whether an expectation is met, as a word of fixed width.
-const fn mark(line: &Expectation) -> &'static str {
+const fn status_label(line: &Expectation) -> &'static str {
     match (line.met, line.known_miss) {
         (true, _) => "met   ",
         (false, true) => "known ",
@@ -227,13 +227,13 @@ fn with_unit(value: f64, unit: &str) -> String {
 }
 
 /// Returns all results of one run.
-pub(crate) fn run(outcome: &Outcome, again: &Again) -> String {
+pub(crate) fn run(outcome: &Outcome, replay: &ReplayCommand) -> String {
     let mut text = String::new();
     for line in &outcome.expectations {
-        _ = writeln!(text, "{}  {}", mark(line), expectation(line));
+        _ = writeln!(text, "{}  {}", status_label(line), expectation(line));
     }
-    for (mark, count) in &outcome.effect_counts {
-        _ = writeln!(text, "{count:>8}  {mark}");
+    for (effect, count) in &outcome.effect_counts {
+        _ = writeln!(text, "{count:>8}  {effect}");
     }
     let Outcome { seed, events, virtual_seconds, hash, .. } = outcome;
     _ = write!(text, "seed {seed}: {}", verdict(&outcome.verdict));
@@ -242,7 +242,7 @@ pub(crate) fn run(outcome: &Outcome, again: &Again) -> String {
     }
     _ = writeln!(text, "\n{events} events in {virtual_seconds:.1} s, hash {hash:016x}");
     if outcome.verdict != Verdict::Passed {
-        _ = writeln!(text, "again: {}", again.command(&outcome.point, outcome));
+        _ = writeln!(text, "again: {}", replay.for_run(&outcome.point, outcome));
     }
     text
 }

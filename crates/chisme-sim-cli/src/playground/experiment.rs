@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use toml::Table;
 
 /// The time between two values of the counters.
-pub(super) const COUNT_EVERY: Duration = Duration::from_secs(1);
+pub(super) const COUNTER_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A detector that can be compared with others.
 pub(super) struct Detector {

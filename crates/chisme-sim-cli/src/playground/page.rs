@@ -8,7 +8,7 @@ use chisme_sim::outcome::Outcome;
 use chisme_sim::scenario::{DetectorMode, Scenario};
 use serde_json::{Value, json};
 
-use super::experiment::{COUNT_EVERY, DETECTORS, Experiment};
+use super::experiment::{COUNTER_INTERVAL, DETECTORS, Experiment};
 use super::history::{History, MAX_NODES, Network, Part, ShownNodes, faults_of};
 
 pub(super) const PAGE: &str = include_str!("page.html");
@@ -43,7 +43,7 @@ pub(crate) fn report(text: &str, scenario: &Scenario, run: &Outcome) -> anyhow::
         DetectorMode::Chisme => "chisme",
         DetectorMode::Baseline => "foca",
     };
-    let interval = COUNT_EVERY.max(length / MAX_COUNTS);
+    let interval = COUNTER_INTERVAL.max(length / MAX_COUNTS);
     let part = Part::of(detector, &mut live, length, interval, &shown);
     let mut text = format!(
         "{text}Its time counts from the moment at which all nodes saw each other, {:.1} s after their start.\n",

@@ -22,8 +22,8 @@ use tokio::net::TcpListener;
 use super::experiment::{DETECTORS, Experiment};
 use super::history::MAX_NODES;
 use super::page;
-use super::simulations::{LONGEST, Simulations, changed};
-use crate::args::{Changes, PlayArgs};
+use super::simulations::{MAX_DURATION, Simulations, changed};
+use crate::args::{Overrides, PlayArgs};
 use crate::scenarios::load;
 
 /// The port of the page, if it is free and the user names no other.
@@ -43,7 +43,7 @@ network = { port_unreachable = true }
 "#;
 
 /// The page loads nothing from elsewhere.
-const POLICY: &str = "default-src 'none'; connect-src 'self'; img-src data:; script-src 'self'; style-src 'self'; \
+const SECURITY_POLICY: &str = "default-src 'none'; connect-src 'self'; img-src data:; script-src 'self'; style-src 'self'; \
      frame-ancestors 'none'";
 
 /// Serves the page until the process ends.
@@ -51,9 +51,11 @@ pub(crate) fn play(args: &PlayArgs) -> anyhow::Result<ExitCode> {
     let quiet = Scenario::parse("", QUIET).context("the built-in scenario")?;
     let plain = match &args.scenario {
         None => quiet.clone(),
-        Some(word) => load::load(word, args.place.dir.as_deref(), &Changes::none())?.scenario,
+        Some(word) => {
+            load::load(word, args.scenario_dir.dir.as_deref(), &Overrides::none())?.scenario
+        }
     };
-    let set = load::point(&args.changes)?;
+    let set = load::point(&args.overrides)?;
     let first = changed(&plain, &set).map_err(|error| UsageError::new(error.to_string()))?;
     if !is_playable(&first) {
         return Err(UsageError::new(format!(
@@ -61,7 +63,7 @@ pub(crate) fn play(args: &PlayArgs) -> anyhow::Result<ExitCode> {
         ))
         .into());
     }
-    let (others, wrong) = load::all(args.place.dir.as_deref())?;
+    let (others, wrong) = load::all(args.scenario_dir.dir.as_deref())?;
     for error in &wrong {
         complain(&format!("left out: {error}"));
     }
@@ -113,7 +115,7 @@ fn router(simulations: Simulations, experiment: Experiment) -> Router {
             scenarios.push(json!({ "name": first.name, "nodes": first.nodes.count, "why": why }));
         }
     }
-    let offer = page::offer(&experiment, &scenarios, LONGEST);
+    let offer = page::offer(&experiment, &scenarios, MAX_DURATION);
     Router::new()
         .route("/", file("text/html; charset=utf-8", page::PAGE))
         .route("/play.css", file("text/css", page::STYLE))
@@ -154,7 +156,7 @@ fn router(simulations: Simulations, experiment: Experiment) -> Router {
 fn file(kind: &'static str, text: &'static str) -> MethodRouter<Arc<Simulations>> {
     get(async move || {
         let kind = (header::CONTENT_TYPE, kind);
-        ([kind, (header::CONTENT_SECURITY_POLICY, POLICY)], text)
+        ([kind, (header::CONTENT_SECURITY_POLICY, SECURITY_POLICY)], text)
     })
 }
 

@@ -11,7 +11,7 @@ use chisme_sim::{Live, Point};
 use serde::Deserialize;
 use toml::{Table, Value};
 
-use super::experiment::{COUNT_EVERY, DETECTORS, Detector, Experiment};
+use super::experiment::{COUNTER_INTERVAL, DETECTORS, Detector, Experiment};
 use super::history::{History, MAX_NODES, Network, Part, ShownNodes, faults_of, micros};
 use super::page;
 
@@ -19,7 +19,7 @@ use super::page;
 const MAX_FAULTS: usize = 500;
 
 /// The maximum virtual duration.
-pub(super) const LONGEST: Duration = Duration::from_secs(60 * 60);
+pub(super) const MAX_DURATION: Duration = Duration::from_secs(60 * 60);
 
 /// The maximum number of paused simulations. Others start again from the beginning when they are needed.
 const MAX_PAUSED: usize = 4;
@@ -74,7 +74,7 @@ impl Simulations {
     pub(super) fn history(&self, request: Request) -> anyhow::Result<History> {
         let Request { experiment, from, to } = request;
         let to = Duration::from_micros(to);
-        ensure!(to <= LONGEST, "the playground ends after one hour");
+        ensure!(to <= MAX_DURATION, "the playground ends after one hour");
         ensure!(from <= micros(to), "the requested part ends before it starts");
         let mut paused = self.lock();
         let place = paused.iter().position(|one| one.at == from && one.experiment == experiment);
@@ -200,7 +200,9 @@ impl Simulation {
         thread::scope(|scope| {
             let mut threads = Vec::new();
             for (run, detector) in self.runs.iter_mut().zip(&self.experiment.detectors) {
-                threads.push(scope.spawn(move || Part::of(detector, run, to, COUNT_EVERY, shown)));
+                threads.push(
+                    scope.spawn(move || Part::of(detector, run, to, COUNTER_INTERVAL, shown)),
+                );
             }
             for thread in threads {
                 parts.push(thread.join().expect("a run catches its panics"));
@@ -278,7 +280,7 @@ mod tests {
         let mut again = Live::new(&saved, 3).expect("valid");
         let shown = ShownNodes((0..6).collect());
         let end = Duration::from_secs(9);
-        let again = Part::of("chisme", &mut again, end, COUNT_EVERY, &shown);
+        let again = Part::of("chisme", &mut again, end, COUNTER_INTERVAL, &shown);
         let request = Request { experiment: experiment(CUT), from: -1, to: 9_000_000 };
         let session = simulations.history(request).expect("valid").runs.remove(0);
         assert_eq!(again.flights, session.flights);

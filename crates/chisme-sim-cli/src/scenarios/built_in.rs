@@ -10,7 +10,7 @@ macro_rules! scenarios {
 }
 
 /// The built-in scenarios, sorted by name.
-pub(crate) const SHIPPED: &[(&str, &str)] = scenarios![
+pub(crate) const BUILT_IN: &[(&str, &str)] = scenarios![
     "crashes/crash-all-but-one",
     "crashes/crash-most",
     "crashes/crash-one",
@@ -84,7 +84,7 @@ pub(crate) const SHIPPED: &[(&str, &str)] = scenarios![
 
 /// Returns the text of a built-in scenario.
 pub(crate) fn text(name: &str) -> Option<&'static str> {
-    let (_, text) = SHIPPED.iter().find(|(path, _)| path.rsplit('/').next() == Some(name))?;
+    let (_, text) = BUILT_IN.iter().find(|(path, _)| path.rsplit('/').next() == Some(name))?;
     Some(text)
 }
 
@@ -97,7 +97,7 @@ mod tests {
     #[test]
     fn every_simulation_file_is_built_in() {
         let root = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../simulations"));
-        for (path, text) in SHIPPED {
+        for (path, text) in BUILT_IN {
             let file = root.join(path).with_extension("toml");
             assert_eq!(std::fs::read_to_string(file).expect("it is there"), *text);
         }

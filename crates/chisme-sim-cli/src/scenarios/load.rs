@@ -8,16 +8,16 @@ use chisme_sim::Point;
 use chisme_sim::scenario::Scenario;
 use chisme_terminal::UsageError;
 
-use crate::args::{Changes, USUAL_DIR};
-use crate::scenarios::built_in::{self, SHIPPED};
-use crate::scenarios::replay_command::{Again, quoted};
+use crate::args::{DEFAULT_DIR, Overrides};
+use crate::scenarios::built_in::{self, BUILT_IN};
+use crate::scenarios::replay_command::{ReplayCommand, quoted};
 
 /// The maximum size of a scenario file in bytes.
 const MAX_FILE: u64 = 1 << 20;
 
 /// A scenario, and the arguments that select it again.
-pub(crate) struct Asked {
-    pub(crate) again: Again,
+pub(crate) struct Loaded {
+    pub(crate) replay: ReplayCommand,
     pub(crate) scenario: Scenario,
 }
 
@@ -31,13 +31,17 @@ enum Found<'a> {
 
 /// Reads the scenario `word`, which is a file or a name. A name is looked up in `dir`. Without
 /// `dir`, it is looked up in the folder `simulations` and then among the built-in scenarios.
-pub(crate) fn load(word: &str, dir: Option<&Path>, changes: &Changes) -> Result<Asked, UsageError> {
+pub(crate) fn load(
+    word: &str,
+    dir: Option<&Path>,
+    overrides: &Overrides,
+) -> Result<Loaded, UsageError> {
     let found = find(word, dir)?;
     let scenario = parse(word, &found)?;
-    let scenario = scenario.with(&point(changes)?);
+    let scenario = scenario.with(&point(overrides)?);
     let scenario = scenario.map_err(|error| wrong(word, &found, &error))?;
     let looked_up = if let Found::File(_, dir) = found { dir } else { None };
-    Ok(Asked { again: Again::new(word, looked_up, changes), scenario })
+    Ok(Loaded { replay: ReplayCommand::new(word, looked_up, overrides), scenario })
 }
 
 /// Returns the text of the scenario `word`.
@@ -80,7 +84,7 @@ fn find<'a>(word: &str, dir: Option<&'a Path>) -> Result<Found<'a>, UsageError> 
     if word.ends_with(".toml") || as_file.is_file() {
         return Ok(Found::File(as_file, None));
     }
-    let by_name = dir.unwrap_or(Path::new(USUAL_DIR)).join(format!("{word}.toml"));
+    let by_name = dir.unwrap_or(Path::new(DEFAULT_DIR)).join(format!("{word}.toml"));
     if by_name.is_file() {
         return Ok(Found::File(by_name, dir));
     }
@@ -112,10 +116,10 @@ fn no_folder(dir: &Path) -> String {
 pub(crate) fn all(dir: Option<&Path>) -> Result<(Vec<Scenario>, Vec<UsageError>), UsageError> {
     let mut found: BTreeMap<String, Found<'_>> = BTreeMap::new();
     if dir.is_none() {
-        let shipped = SHIPPED.iter().map(|&(name, text)| (name.to_owned(), Found::Shipped(text)));
+        let shipped = BUILT_IN.iter().map(|&(name, text)| (name.to_owned(), Found::Shipped(text)));
         found.extend(shipped);
     }
-    let folder = dir.unwrap_or(Path::new(USUAL_DIR));
+    let folder = dir.unwrap_or(Path::new(DEFAULT_DIR));
     if folder.is_dir() {
         for path in files(folder)? {
             let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
@@ -152,9 +156,9 @@ fn unreadable(dir: &Path, error: &std::io::Error) -> UsageError {
 }
 
 /// Parses the values of `--set`.
-pub(crate) fn point(changes: &Changes) -> Result<Point, UsageError> {
+pub(crate) fn point(overrides: &Overrides) -> Result<Point, UsageError> {
     let mut point = BTreeMap::new();
-    for text in &changes.set {
+    for text in &overrides.set {
         let Some((key, value)) = text.split_once('=') else {
             return Err(UsageError::new(format!(
                 "--set {text:?} is no setting: give the path of a key and a value, as network.loss=0.2 or fault.0.for=\"1m\""

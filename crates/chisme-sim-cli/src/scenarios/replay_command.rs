@@ -8,11 +8,11 @@ use chisme_sim::Point;
 use chisme_sim::outcome::Outcome;
 use chisme_sim::scenario::DetectorMode;
 
-use crate::args::Changes;
+use crate::args::Overrides;
 
 /// The scenario of a run and its changed settings.
 #[derive(Clone, Debug)]
-pub(crate) struct Again {
+pub(crate) struct ReplayCommand {
     word: String,
     /// The folder given by `--dir`. None if `word` is a file or was found without `--dir`.
     dir: Option<String>,
@@ -20,11 +20,11 @@ pub(crate) struct Again {
     set: Vec<(String, String)>,
 }
 
-impl Again {
+impl ReplayCommand {
     /// Returns the description of the scenario `word`, which was looked up in `dir` if given.
-    pub(crate) fn new(word: &str, dir: Option<&Path>, changes: &Changes) -> Self {
+    pub(crate) fn new(word: &str, dir: Option<&Path>, overrides: &Overrides) -> Self {
         let mut set = Vec::new();
-        for text in &changes.set {
+        for text in &overrides.set {
             let (key, value) = text.split_once('=').unwrap_or((text, ""));
             set.push((key.trim().to_owned(), value.to_owned()));
         }
@@ -33,11 +33,11 @@ impl Again {
 
     /// Returns the description of a scenario file without changes.
     pub(crate) fn file(path: &Path) -> Self {
-        Self::new(&path.display().to_string(), None, &Changes::none())
+        Self::new(&path.display().to_string(), None, &Overrides::none())
     }
 
-    /// Returns the command.
-    pub(crate) fn command(&self, point: &Point, run: &Outcome) -> String {
+    /// Returns the command that repeats `run` at this point of the grid.
+    pub(crate) fn for_run(&self, point: &Point, run: &Outcome) -> String {
         // The values of the point replace those of `--set`.
         let mut set = self.set.clone();
         set.retain(|(key, _)| !point.contains_key(key));
