@@ -4,6 +4,7 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
+use super::fixtures::SPLIT;
 use crate::chisme_sim;
 use crate::harness::run::{Run, clean};
 
@@ -41,4 +42,122 @@ fn local_folder_replaces_built_in_scenarios() {
     }
     assert!(sim(&["show", "crash-one"]).expect_success().contains("count = 7"));
     assert!(listed("split-half-heal ").is_some(), "all others are there still");
+}
+
+/// An empty working directory, outside of the repository.
+struct Workspace(TempDir);
+
+impl Workspace {
+    /// Writes a small scenario to each of these paths, with `.toml` added.
+    fn with(paths: &[&str]) -> Self {
+        let dir = TempDir::with_prefix("chisme").expect("a directory");
+        for path in paths {
+            let file = dir.path().join(format!("{path}.toml"));
+            std::fs::create_dir_all(file.parent().expect("a folder")).expect("it is made");
+            std::fs::write(file, SPLIT).expect("written");
+        }
+        Self(dir)
+    }
+
+    #[track_caller]
+    fn sim(&self, line: &str) -> Run {
+        let mut command = Command::new(chisme_sim());
+        Run::of(clean(&mut command).args(line.split(' ')).current_dir(self.0.path()))
+    }
+
+    /// Returns the names of the scenarios that `chisme-sim run` runs with these arguments.
+    #[track_caller]
+    fn ran(&self, arguments: &str) -> Vec<String> {
+        let table = self.sim(&format!("run {arguments} --seeds 1")).expect_success();
+        let rows = table.lines().skip(1);
+        rows.filter_map(|row| row.split(' ').next()).map(str::to_owned).collect()
+    }
+}
+
+#[test]
+fn built_in_scenarios_are_found_by_name_path_and_folder() {
+    let empty = Workspace::with(&[]);
+    let bridge = empty.sim("show bridge").expect_success();
+    for path in ["partitions/bridge", "partitions/bridge.toml"] {
+        assert_eq!(empty.sim(&format!("show {path}")).expect_success(), bridge);
+    }
+    // A folder without scenarios hides no built-in folder.
+    std::fs::create_dir(empty.0.path().join("security")).expect("it is made");
+    assert_eq!(empty.ran("security"), ["auth-hostile", "replay-after-restart"]);
+    empty.sim("replay partitions --seed 1").expect_refused(&["is a folder", "list partitions"]);
+}
+
+#[test]
+fn own_scenarios_are_found_in_flat_and_nested_folders() {
+    let own = Workspace::with(&["my/top", "my/a/one", "my/a/b/two", "my/ab/other", "my/.old/x"]);
+    assert_eq!(own.ran("two --dir my"), ["two"]);
+    assert_eq!(own.ran("a/b/two top --dir my"), ["two", "top"]);
+    for folder in ["a --dir my", "a/ --dir my", "my/a", "./my/a/"] {
+        assert_eq!(own.ran(folder), ["one", "two"], "{folder}");
+    }
+    assert_eq!(own.ran("my"), ["top", "one", "two", "other"]);
+    assert_eq!(own.ran("two a a/b --dir my"), ["two", "one"], "each runs once");
+}
+
+#[test]
+fn ambiguous_name_is_an_error_that_lists_the_paths() {
+    let own = Workspace::with(&["my/a/x", "my/b/x", "my/y", "my/a/y"]);
+    own.sim("run x --dir my").expect_refused(&["\"x\"", "a/x, b/x"]);
+    assert_eq!(own.ran("b/x --dir my"), ["x"]);
+    assert_eq!(own.ran("y --dir my"), ["y"], "it is the path of the scenario at the top");
+    own.sim("run a b --dir my").expect_refused(&["two of these", "\"x\""]);
+}
+
+#[test]
+fn scenario_precedes_folder_of_the_same_name_unless_a_slash_follows() {
+    let own = Workspace::with(&["my/a/x", "my/x/inner"]);
+    assert_eq!(own.ran("x --dir my"), ["x"]);
+    assert_eq!(own.ran("x/ --dir my"), ["inner"]);
+}
+
+#[test]
+fn typo_gets_a_suggestion() {
+    let empty = Workspace::with(&[]);
+    for typo in ["brigde", "loss/bridge", "simulations/bridge.toml", "bridge.toml"] {
+        empty.sim(&format!("run {typo}")).expect_refused(&[typo, "mean partitions/bridge?"]);
+    }
+    empty.sim("list partitons").expect_refused(&["mean partitions?"]);
+    assert!(!empty.sim("run qqq").stderr.contains("mean"));
+    empty.sim("run .").expect_refused(&["no scenario in ."]);
+}
+
+#[test]
+fn link_loops_are_ignored_and_depth_is_limited() {
+    let own = Workspace::with(&["my/a/one", "deep/top", "deep/1/2/3/4/5/6/7/8/9/far"]);
+    std::os::unix::fs::symlink("..", own.0.path().join("my/a/up")).expect("a link");
+    assert_eq!(own.ran("my"), ["one"]);
+    own.sim("run deep").expect_refused(&["8/9", "more than 8 levels"]);
+    assert_eq!(own.ran("top --dir deep"), ["top"]);
+}
+
+#[test]
+fn command_printed_for_a_scenario_of_a_folder_repeats_its_failure() {
+    let own = Workspace::with(&["my/a/x", "my/b/x"]);
+    for folder in ["a --dir my", "my/a"] {
+        let run = own.sim(&format!("run {folder} --seeds 2 --set expect.converged_within=1ms"));
+        let (_, command) = run.stderr.split_once("again: chisme-sim ").expect("a command");
+        let repeated = own.sim(command.lines().next().expect("a line"));
+        assert!(repeated.stdout.contains("seed 2: missed: converged"), "{repeated}");
+    }
+}
+
+#[test]
+fn list_groups_by_folder() {
+    let own = Workspace::with(&["my/z", "my/b/one", "my/a/two", "my/a/three"]);
+    let first_column = |line: &str| {
+        let list = own.sim(line).expect_success();
+        list.lines().filter_map(|row| row.split_whitespace().next()).collect::<Vec<_>>().join(" ")
+    };
+    assert_eq!(first_column("list --dir my"), "NAME z a/ three two b/ one");
+    assert_eq!(first_column("list b --dir my"), "NAME b/ one");
+    assert_eq!(first_column("list security"), "NAME security/ auth-hostile replay-after-restart");
+    let json = own.sim("list --dir my --json").expect_success();
+    let json: serde_json::Value = serde_json::from_str(&json).expect("it is JSON");
+    let folder = &json["folders"][1];
+    assert_eq!((&folder["folder"], &folder["scenarios"][1]["name"]), (&"a".into(), &"two".into()));
 }

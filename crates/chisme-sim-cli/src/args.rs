@@ -37,16 +37,13 @@ pub(crate) enum Command {
     Play(PlayArgs),
     /// Run scenarios, each with many seeds and over its grid, in parallel.
     #[command(after_help = "Examples:\n  chisme-sim run split-half-heal\n  \
-        chisme-sim run simulations/*.toml --seeds 1..50 --report all.html\n  \
+        chisme-sim run partitions crashes --seeds 1..50 --report all.html\n  \
         chisme-sim run steady-loss --set network.loss=0.15 --baseline\n\n\
         Exit status: 0 if all runs have passed, 1 if not, 2 after a usage error, 130 after Ctrl-C.")]
     Run(Box<RunArgs>),
-    /// List the scenarios and the purpose of each.
-    #[command(after_help = "Example:\n  chisme-sim list")]
-    List {
-        #[command(flatten)]
-        scenario_dir: ScenarioDir,
-    },
+    /// List the scenarios by folder, with the purpose of each.
+    #[command(after_help = "Examples:\n  chisme-sim list\n  chisme-sim list partitions")]
+    List(ListArgs),
     /// Print the text of a scenario, as a template for another one.
     #[command(
         after_help = "Example:\n  chisme-sim show split-half-heal > mine.toml && chisme-sim run mine.toml"
@@ -72,7 +69,7 @@ pub(crate) enum Command {
 /// Selects the folder of the scenarios.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct ScenarioDir {
-    /// The folder with the scenarios. [default: simulations, if it exists here; then the built-in
+    /// The folder with the scenarios, which may have subfolders. [default: simulations, if it exists here; then the built-in
     /// scenarios]
     #[arg(long, value_name = "DIR", env = "CHISME_SIM_DIR")]
     pub(crate) dir: Option<PathBuf>,
@@ -101,6 +98,19 @@ pub(crate) struct Report {
     pub(crate) path: Option<PathBuf>,
 }
 
+/// `chisme-sim list`.
+#[derive(Args, Debug)]
+pub(crate) struct ListArgs {
+    /// Only the scenarios of this folder.
+    #[arg(value_name = "FOLDER")]
+    pub(crate) folder: Option<String>,
+    #[command(flatten)]
+    pub(crate) scenario_dir: ScenarioDir,
+    /// Print JSON instead of a table.
+    #[arg(long)]
+    pub(crate) json: bool,
+}
+
 /// `chisme-sim play`.
 #[derive(Args, Debug)]
 pub(crate) struct PlayArgs {
@@ -122,8 +132,8 @@ pub(crate) struct PlayArgs {
 /// `chisme-sim run`.
 #[derive(Args, Debug)]
 pub(crate) struct RunArgs {
-    /// Scenario files, or names of scenarios.
-    #[arg(value_name = "FILE|NAME", required = true)]
+    /// Scenario files, names of scenarios (bridge or partitions/bridge), or folders (partitions).
+    #[arg(value_name = "FILE|NAME|FOLDER", required = true)]
     pub(crate) scenarios: Vec<String>,
     #[command(flatten)]
     pub(crate) scenario_dir: ScenarioDir,

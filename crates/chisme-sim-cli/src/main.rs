@@ -41,7 +41,7 @@ fn run_command(command: Command) -> anyhow::Result<ExitCode> {
     match command {
         Command::Play(args) => playground::play(&args),
         Command::Run(args) => run::run(&args),
-        Command::List { scenario_dir } => list::list(scenario_dir.dir.as_deref()),
+        Command::List(args) => list::list(&args),
         Command::Show { scenario, scenario_dir } => {
             out_if_read(&load::text(&scenario, scenario_dir.dir.as_deref())?)?;
             Ok(ExitCode::SUCCESS)

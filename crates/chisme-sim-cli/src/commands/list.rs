@@ -1,24 +1,30 @@
-//! `chisme-sim list`: the scenarios, and the purpose of each.
+//! `chisme-sim list`: the scenarios by folder, and the purpose of each.
 
-use std::path::Path;
 use std::process::ExitCode;
 
 use chisme_sim::scenario::Scenario;
-use chisme_terminal::{Cell, Table, complain, out_if_read, stdout_has_colours};
+use chisme_terminal::{Cell, Table, complain, out_if_read, stdout_has_colours, visible};
+use serde_json::{Value, json};
 
-use crate::scenarios::load;
+use crate::args::ListArgs;
+use crate::scenarios::load::{self, Listed};
 
 /// The exit status if a scenario file is invalid.
 const EXIT_INVALID: u8 = 2;
 
-/// Prints all scenarios, and an error for each invalid file.
-pub(crate) fn list(dir: Option<&Path>) -> anyhow::Result<ExitCode> {
-    let (scenarios, wrong) = load::all(dir)?;
-    out_if_read(&(table(&scenarios) + "\n"))?;
-    for error in &wrong {
+/// Prints the scenarios, and an error for each invalid file.
+pub(crate) fn list(args: &ListArgs) -> anyhow::Result<ExitCode> {
+    let dir = args.scenario_dir.dir.as_deref();
+    let (scenarios, errors) = load::all(args.folder.as_deref(), dir)?;
+    if args.json {
+        out_if_read(&(serde_json::to_string_pretty(&document(&scenarios))? + "\n"))?;
+    } else {
+        out_if_read(&table(&scenarios))?;
+    }
+    for error in &errors {
         complain(&format!("error: {error}"));
     }
-    if !wrong.is_empty() {
+    if !errors.is_empty() {
         return Ok(ExitCode::from(EXIT_INVALID));
     }
     if let Some(dir) = dir
@@ -29,18 +35,54 @@ pub(crate) fn list(dir: Option<&Path>) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn table(scenarios: &[Scenario]) -> String {
+/// Returns one table, with a heading above the scenarios of each folder.
+fn table(scenarios: &[Listed]) -> String {
     let mut table = Table::new(stdout_has_colours(), &["NAME", "NODES", "RUNS", "WHY"]);
-    for one in scenarios {
-        let why = one.why.split_whitespace().collect::<Vec<_>>().join(" ");
+    for Listed { scenario, .. } in scenarios {
+        let why = why(scenario);
         let first_sentence = why.split_inclusive(". ").next().unwrap_or(&why).trim();
-        let runs = one.seeds.clone().count().saturating_mul(one.points().len());
-        let nodes = match &one.swarm {
+        let nodes = match &scenario.swarm {
             Some(ranges) => format!("{}-{}", ranges.nodes.start(), ranges.nodes.end()),
-            None => one.nodes.count.to_string(),
+            None => scenario.nodes.count.to_string(),
         };
-        let row = [&one.name, &nodes, &runs.to_string(), first_sentence];
+        let row = [&scenario.name, &nodes, &runs(scenario).to_string(), first_sentence];
         table.add_row(row.map(Cell::from));
     }
-    table.render()
+    let rendered = table.render();
+    let mut rows = rendered.lines();
+    let mut text = format!("{}\n", rows.next().unwrap_or_default());
+    let mut folder = "";
+    for (listed, row) in scenarios.iter().zip(rows) {
+        if listed.folder != folder {
+            folder = &listed.folder;
+            text += &format!("\n{}/\n", visible(folder));
+        }
+        text += &format!("{row}\n");
+    }
+    text
+}
+
+fn document(scenarios: &[Listed]) -> Value {
+    let mut folders = Vec::new();
+    for group in scenarios.chunk_by(|a, b| a.folder == b.folder) {
+        let mut members = Vec::new();
+        for Listed { scenario, .. } in group {
+            // A swarm has another number of nodes for each seed.
+            let nodes = scenario.swarm.is_none().then_some(scenario.nodes.count);
+            members.push(json!({
+                "name": scenario.name, "nodes": nodes, "runs": runs(scenario), "why": why(scenario),
+            }));
+        }
+        folders.push(json!({ "folder": group[0].folder, "scenarios": members }));
+    }
+    json!({ "folders": folders })
+}
+
+/// Returns the purpose of a scenario on one line.
+fn why(scenario: &Scenario) -> String {
+    scenario.why.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+fn runs(scenario: &Scenario) -> usize {
+    scenario.seeds.clone().count().saturating_mul(scenario.points().len())
 }

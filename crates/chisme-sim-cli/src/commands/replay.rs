@@ -14,7 +14,7 @@ use crate::scenarios::load::Loaded;
 /// Runs the scenario, prints the results and writes the requested report.
 pub(crate) fn replay(args: &ReplayArgs) -> anyhow::Result<ExitCode> {
     let Loaded { replay, scenario } =
-        load::load(&args.scenario, args.scenario_dir.dir.as_deref(), &args.overrides)?;
+        load::one(&args.scenario, args.scenario_dir.dir.as_deref(), &args.overrides)?;
     report::probe(&args.report)?;
     let mut sweep = Sweep::new([args.seed]);
     sweep.stop = stop_on_interrupt()?;

@@ -23,10 +23,8 @@ use crate::scenarios::replay_command::ReplayCommand;
 /// Runs all scenarios, prints the results and writes the requested report.
 pub(crate) fn run(args: &RunArgs) -> anyhow::Result<ExitCode> {
     // Read all scenarios before the first run.
-    let mut loaded = Vec::new();
-    for word in &args.scenarios {
-        loaded.push(load::load(word, args.scenario_dir.dir.as_deref(), &args.overrides)?);
-    }
+    let dir = args.scenario_dir.dir.as_deref();
+    let mut loaded = load::many(&args.scenarios, dir, &args.overrides)?;
     reject_duplicate_names(&loaded)?;
     if args.baseline {
         loaded = with_baseline(loaded)?;

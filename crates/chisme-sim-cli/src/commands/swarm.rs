@@ -130,7 +130,7 @@ impl RandomScenarios {
     fn new(args: &SwarmArgs) -> anyhow::Result<Self> {
         let Some(word) = &args.scenario else { return Ok(Self { ranges: None }) };
         let dir = args.scenario_dir.dir.as_deref();
-        let Loaded { scenario, .. } = load::load(word, dir, &Overrides::none())?;
+        let Loaded { scenario, .. } = load::one(word, dir, &Overrides::none())?;
         if scenario.swarm.is_none() {
             let wrong = format!("{word:?} has no [swarm], which says within what is drawn");
             return Err(UsageError::new(wrong).into());

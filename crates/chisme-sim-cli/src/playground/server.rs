@@ -1,5 +1,6 @@
 //! The HTTP server of the playground. It accepts only requests of its own page.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -24,7 +25,7 @@ use super::history::MAX_NODES;
 use super::page;
 use super::simulations::{MAX_DURATION, Simulations, changed};
 use crate::args::{Overrides, PlayArgs};
-use crate::scenarios::load;
+use crate::scenarios::load::{self, Listed};
 
 /// The port of the page, if it is free and the user names no other.
 const PORT: u16 = 4790;
@@ -52,7 +53,7 @@ pub(crate) fn play(args: &PlayArgs) -> anyhow::Result<ExitCode> {
     let plain = match &args.scenario {
         None => quiet.clone(),
         Some(word) => {
-            load::load(word, args.scenario_dir.dir.as_deref(), &Overrides::none())?.scenario
+            load::one(word, args.scenario_dir.dir.as_deref(), &Overrides::none())?.scenario
         }
     };
     let set = load::point(&args.overrides)?;
@@ -63,12 +64,23 @@ pub(crate) fn play(args: &PlayArgs) -> anyhow::Result<ExitCode> {
         ))
         .into());
     }
-    let (others, wrong) = load::all(args.scenario_dir.dir.as_deref())?;
+    let (others, wrong) = load::all(None, args.scenario_dir.dir.as_deref())?;
     for error in &wrong {
         complain(&format!("left out: {error}"));
     }
-    let all = others.into_iter().chain([quiet, plain]);
-    let simulations = Simulations::new(all.map(|one| (one.name.clone(), one)).collect());
+    let mut all = BTreeMap::new();
+    for Listed { folder, scenario } in others {
+        if all.contains_key(&scenario.name) {
+            complain(&format!(
+                "left out: {folder}/{}: another scenario has this name",
+                scenario.name
+            ));
+            continue;
+        }
+        all.insert(scenario.name.clone(), scenario);
+    }
+    all.extend([quiet, plain].map(|scenario| (scenario.name.clone(), scenario)));
+    let simulations = Simulations::new(all);
     let experiment = Experiment {
         scenario: first.name,
         set,

@@ -2,15 +2,15 @@
 //!
 //! The crate has a link to that folder, so that its package contains them.
 
-/// Lists names, each with the text of its file.
+/// Lists paths, each with the text of its file.
 macro_rules! scenarios {
     ($($name:literal,)*) => {
         &[$(($name, include_str!(concat!("../../simulations/", $name, ".toml"))),)*]
     };
 }
 
-/// The built-in scenarios, sorted by name.
-pub(crate) const BUILT_IN: &[(&str, &str)] = scenarios![
+/// The built-in scenarios, sorted by folder and name.
+pub(super) const BUILT_IN: &[(&str, &str)] = scenarios![
     "crashes/crash-all-but-one",
     "crashes/crash-most",
     "crashes/crash-one",
@@ -81,25 +81,3 @@ pub(crate) const BUILT_IN: &[(&str, &str)] = scenarios![
     "security/auth-hostile",
     "security/replay-after-restart",
 ];
-
-/// Returns the text of a built-in scenario.
-pub(crate) fn text(name: &str) -> Option<&'static str> {
-    let (_, text) = BUILT_IN.iter().find(|(path, _)| path.rsplit('/').next() == Some(name))?;
-    Some(text)
-}
-
-#[cfg(test)]
-mod tests {
-    use std::path::Path;
-
-    use super::*;
-
-    #[test]
-    fn every_simulation_file_is_built_in() {
-        let root = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../simulations"));
-        for (path, text) in BUILT_IN {
-            let file = root.join(path).with_extension("toml");
-            assert_eq!(std::fs::read_to_string(file).expect("it is there"), *text);
-        }
-    }
-}

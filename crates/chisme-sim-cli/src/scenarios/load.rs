@@ -1,16 +1,18 @@
-//! Finds scenarios by name, reads them and applies changed settings.
+//! Reads scenarios, and applies the settings of `--set`.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::fmt::Display;
+use std::path::Path;
 
 use anyhow::Context;
 use chisme_sim::Point;
 use chisme_sim::scenario::Scenario;
 use chisme_terminal::UsageError;
 
-use crate::args::{DEFAULT_DIR, Overrides};
-use crate::scenarios::built_in::{self, BUILT_IN};
-use crate::scenarios::replay_command::{ReplayCommand, quoted};
+use super::catalog::{Catalog, Entry, Source};
+use super::lookup::{self, Selection};
+use super::replay_command::{ReplayCommand, quoted};
+use crate::args::Overrides;
 
 /// The maximum size of a scenario file in bytes.
 const MAX_FILE: u64 = 1 << 20;
@@ -21,138 +23,152 @@ pub(crate) struct Loaded {
     pub(crate) scenario: Scenario,
 }
 
-/// The place of a scenario.
-enum Found<'a> {
-    /// A file, with the folder of `--dir` if it was looked up there.
-    File(PathBuf, Option<&'a Path>),
-    /// A built-in scenario, with its text.
-    Shipped(&'static str),
+/// A scenario and its folder, which is empty at the top level.
+pub(crate) struct Listed {
+    pub(crate) folder: String,
+    pub(crate) scenario: Scenario,
 }
 
-/// Reads the scenario `word`, which is a file or a name. A name is looked up in `dir`. Without
-/// `dir`, it is looked up in the folder `simulations` and then among the built-in scenarios.
-pub(crate) fn load(
+/// Reads the scenario that `word` stands for. `dir` is the value of `--dir`.
+pub(crate) fn one(
     word: &str,
     dir: Option<&Path>,
     overrides: &Overrides,
 ) -> Result<Loaded, UsageError> {
-    let found = find(word, dir)?;
-    let scenario = parse(word, &found)?;
-    let scenario = scenario.with(&point(overrides)?);
-    let scenario = scenario.map_err(|error| wrong(word, &found, &error))?;
-    let looked_up = if let Found::File(_, dir) = found { dir } else { None };
-    Ok(Loaded { replay: ReplayCommand::new(word, looked_up, overrides), scenario })
-}
-
-/// Returns the text of the scenario `word`.
-pub(crate) fn text(word: &str, dir: Option<&Path>) -> Result<String, UsageError> {
-    let found = find(word, dir)?;
-    found.text().map_err(|error| wrong(word, &found, &format_args!("{error:#}")))
-}
-
-fn parse(word: &str, found: &Found<'_>) -> Result<Scenario, UsageError> {
-    let name = match found {
-        Found::File(path, _) => path.file_stem().unwrap_or_default().to_string_lossy(),
-        Found::Shipped(_) => word.into(),
-    };
-    let text = found.text().map_err(|error| wrong(word, found, &format_args!("{error:#}")))?;
-    Scenario::parse(&name, &text).map_err(|error| wrong(word, found, &error))
-}
-
-fn wrong(word: &str, found: &Found<'_>, error: &dyn std::fmt::Display) -> UsageError {
-    match found {
-        Found::File(path, _) => UsageError::new(format!("{}: {error}", path.display())),
-        Found::Shipped(_) => UsageError::new(format!("{word} (built in): {error}")),
+    match lookup::select(word, dir)? {
+        Selection::File(entry) => load(&entry, word, None, overrides),
+        Selection::Named(entry) => load(&entry, word, dir, overrides),
+        Selection::DiskFolder(_) | Selection::CatalogFolder(_) => Err(is_a_folder(word)),
     }
 }
 
-impl Found<'_> {
-    fn text(&self) -> anyhow::Result<String> {
-        let path = match self {
-            Found::Shipped(text) => return Ok((*text).to_owned()),
-            Found::File(path, _) => path,
+/// Reads the scenarios and folders that `words` stand for. A folder adds no scenario that is selected already.
+pub(crate) fn many(
+    words: &[String],
+    dir: Option<&Path>,
+    overrides: &Overrides,
+) -> Result<Vec<Loaded>, UsageError> {
+    let mut loaded = Vec::new();
+    let mut sources = Vec::new();
+    let mut from_folders = Vec::new();
+    for word in words {
+        let (entry, dir) = match lookup::select(word, dir)? {
+            Selection::File(entry) => (entry, None),
+            Selection::Named(entry) => (entry, dir),
+            folder => {
+                for (entry, word, dir) in members(folder, dir)? {
+                    if !sources.contains(&entry.source) && !from_folders.contains(&entry.source) {
+                        loaded.push(load(&entry, &word, dir, overrides)?);
+                        from_folders.push(entry.source);
+                    }
+                }
+                continue;
+            }
         };
-        let metadata = std::fs::metadata(path)?;
-        anyhow::ensure!(metadata.is_file(), "not a regular file");
-        anyhow::ensure!(metadata.len() <= MAX_FILE, "longer than {MAX_FILE} bytes");
-        std::fs::read_to_string(path).context("not text")
-    }
-}
-
-fn find<'a>(word: &str, dir: Option<&'a Path>) -> Result<Found<'a>, UsageError> {
-    let as_file = PathBuf::from(word);
-    if word.ends_with(".toml") || as_file.is_file() {
-        return Ok(Found::File(as_file, None));
-    }
-    let by_name = dir.unwrap_or(Path::new(DEFAULT_DIR)).join(format!("{word}.toml"));
-    if by_name.is_file() {
-        return Ok(Found::File(by_name, dir));
-    }
-    let Some(dir) = dir else {
-        return built_in::text(word).map(Found::Shipped).ok_or_else(|| {
-            UsageError::new(format!(
-                "{word:?} is neither a file nor a scenario; `chisme-sim list` names those that there are"
-            ))
-        });
-    };
-    if !dir.is_dir() {
-        return Err(UsageError::new(format!("{word:?} is no file, and {}", no_folder(dir))));
-    }
-    let place = dir.display().to_string();
-    Err(UsageError::new(format!(
-        "{word:?} is neither a file nor a scenario in {place}; `chisme-sim list --dir {}` names those that there are",
-        quoted(&place)
-    )))
-}
-
-fn no_folder(dir: &Path) -> String {
-    format!(
-        "scenarios are looked for in {}, which is no folder here: name another with --dir DIR or CHISME_SIM_DIR, or none",
-        dir.display()
-    )
-}
-
-/// Returns all scenarios, sorted by name, and an error for each invalid file.
-pub(crate) fn all(dir: Option<&Path>) -> Result<(Vec<Scenario>, Vec<UsageError>), UsageError> {
-    let mut found: BTreeMap<String, Found<'_>> = BTreeMap::new();
-    if dir.is_none() {
-        let shipped = BUILT_IN.iter().map(|&(name, text)| (name.to_owned(), Found::Shipped(text)));
-        found.extend(shipped);
-    }
-    let folder = dir.unwrap_or(Path::new(DEFAULT_DIR));
-    if folder.is_dir() {
-        for path in files(folder)? {
-            let name = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-            found.insert(name, Found::File(path, dir));
+        if !from_folders.contains(&entry.source) {
+            loaded.push(load(&entry, word, dir, overrides)?);
+            sources.push(entry.source);
         }
-    } else if dir.is_some() {
-        return Err(UsageError::new(no_folder(folder)));
+    }
+    Ok(loaded)
+}
+
+/// A scenario of a folder, with the word and the `--dir` that select it alone.
+type Member<'a> = (Entry, String, Option<&'a Path>);
+
+/// Returns the scenarios of a folder. Fails if the scan has skipped a part of it.
+fn members(folder: Selection, dir: Option<&Path>) -> Result<Vec<Member<'_>>, UsageError> {
+    let is_on_disk = matches!(folder, Selection::DiskFolder(_));
+    let catalog = folder.into_catalog();
+    if let Some(skipped) = catalog.skipped.first() {
+        return Err(UsageError::new(skipped.reason.clone()));
+    }
+    let mut members = Vec::new();
+    for entry in catalog.entries {
+        let (word, dir) = match &entry.source {
+            Source::File(file) if is_on_disk => (file.display().to_string(), None),
+            _ => (entry.path(), dir),
+        };
+        members.push((entry, word, dir));
+    }
+    Ok(members)
+}
+
+/// Returns the text of the scenario that `word` stands for.
+pub(crate) fn text(word: &str, dir: Option<&Path>) -> Result<String, UsageError> {
+    match lookup::select(word, dir)? {
+        Selection::File(entry) | Selection::Named(entry) => read(&entry),
+        Selection::DiskFolder(_) | Selection::CatalogFolder(_) => Err(is_a_folder(word)),
+    }
+}
+
+/// Returns all scenarios or those of one folder, sorted by folder and name, and an error for each that cannot be read.
+pub(crate) fn all(
+    folder: Option<&str>,
+    dir: Option<&Path>,
+) -> Result<(Vec<Listed>, Vec<UsageError>), UsageError> {
+    let mut catalog = Catalog::open(dir)?;
+    if let Some(folder) = folder {
+        catalog = lookup::select_folder(folder, dir, catalog)?.into_catalog();
     }
     let mut scenarios = Vec::new();
     let mut errors = Vec::new();
-    for (name, found) in &found {
-        match parse(name, found) {
-            Ok(scenario) => scenarios.push(scenario),
+    for skipped in catalog.skipped {
+        errors.push(UsageError::new(skipped.reason));
+    }
+    for entry in catalog.entries {
+        match parse(&entry) {
+            Ok(scenario) => scenarios.push(Listed { folder: entry.folder, scenario }),
             Err(error) => errors.push(error),
         }
     }
     Ok((scenarios, errors))
 }
 
-/// Returns the scenario files of a folder.
-fn files(dir: &Path) -> Result<Vec<PathBuf>, UsageError> {
-    let mut paths = Vec::new();
-    for entry in std::fs::read_dir(dir).map_err(|error| unreadable(dir, &error))? {
-        let path = entry.map_err(|error| unreadable(dir, &error))?.path();
-        if path.extension().is_some_and(|extension| extension == "toml") {
-            paths.push(path);
-        }
-    }
-    Ok(paths)
+/// Reads a scenario. `word` and `dir` are the arguments that select it again.
+fn load(
+    entry: &Entry,
+    word: &str,
+    dir: Option<&Path>,
+    overrides: &Overrides,
+) -> Result<Loaded, UsageError> {
+    let scenario = parse(entry)?.with(&point(overrides)?);
+    let scenario = scenario.map_err(|error| invalid(entry, &error))?;
+    Ok(Loaded { replay: ReplayCommand::new(word, dir, overrides), scenario })
 }
 
-fn unreadable(dir: &Path, error: &std::io::Error) -> UsageError {
-    UsageError::new(format!("{}: {error}", dir.display()))
+fn parse(entry: &Entry) -> Result<Scenario, UsageError> {
+    Scenario::parse(&entry.name, &read(entry)?).map_err(|error| invalid(entry, &error))
+}
+
+fn read(entry: &Entry) -> Result<String, UsageError> {
+    match &entry.source {
+        Source::BuiltIn(text) => Ok((*text).to_owned()),
+        Source::File(path) => {
+            read_file(path).map_err(|error| invalid(entry, &format_args!("{error:#}")))
+        }
+    }
+}
+
+fn read_file(path: &Path) -> anyhow::Result<String> {
+    let metadata = std::fs::metadata(path)?;
+    anyhow::ensure!(metadata.is_file(), "not a regular file");
+    anyhow::ensure!(metadata.len() <= MAX_FILE, "longer than {MAX_FILE} bytes");
+    std::fs::read_to_string(path).context("not text")
+}
+
+fn invalid(entry: &Entry, error: &dyn Display) -> UsageError {
+    match &entry.source {
+        Source::File(path) => UsageError::new(format!("{}: {error}", path.display())),
+        Source::BuiltIn(_) => UsageError::new(format!("{} (built in): {error}", entry.name)),
+    }
+}
+
+fn is_a_folder(word: &str) -> UsageError {
+    UsageError::new(format!(
+        "{word:?} is a folder, but this command takes one scenario: see `chisme-sim list {}`",
+        quoted(word)
+    ))
 }
 
 /// Parses the values of `--set`.

@@ -1,0 +1,127 @@
+//! Decides what a word of the command line stands for. The first match counts:
+//!
+//! 1. a file
+//! 2. a scenario of the catalog: `partitions/bridge`, or `bridge` if only one scenario has that name
+//! 3. a folder on disk that contains scenarios
+//! 4. a folder of the catalog
+//!
+//! A word that ends with `/` always stands for a folder.
+
+use std::path::Path;
+
+use chisme_terminal::UsageError;
+
+use super::catalog::{Catalog, Entry};
+use super::replay_command::quoted;
+use crate::args::DEFAULT_DIR;
+
+/// How similar a name must be to a mistyped word to be suggested, from 0 to 1.
+const SUGGESTION_THRESHOLD: f64 = 0.6;
+
+/// What a word stands for.
+pub(super) enum Selection {
+    /// A file, given by its path.
+    File(Entry),
+    /// A scenario of the catalog.
+    Named(Entry),
+    /// A folder, given by its path.
+    DiskFolder(Catalog),
+    CatalogFolder(Catalog),
+}
+
+impl Selection {
+    /// Returns the selected scenarios.
+    pub(super) fn into_catalog(self) -> Catalog {
+        match self {
+            Self::File(entry) | Self::Named(entry) => {
+                Catalog { entries: vec![entry], skipped: Vec::new() }
+            }
+            Self::DiskFolder(catalog) | Self::CatalogFolder(catalog) => catalog,
+        }
+    }
+}
+
+/// Looks up a word. `dir` is the value of `--dir`.
+pub(super) fn select(word: &str, dir: Option<&Path>) -> Result<Selection, UsageError> {
+    let path = Path::new(word);
+    if path.is_file() || (word.ends_with(".toml") && path.exists() && !path.is_dir()) {
+        return Ok(Selection::File(Entry::file("", path)));
+    }
+    // An exact path needs no scan.
+    let exact = dir.unwrap_or(Path::new(DEFAULT_DIR)).join(format!("{word}.toml"));
+    if exact.is_file() {
+        return Ok(Selection::Named(Entry::file("", &exact)));
+    }
+    let catalog = Catalog::open(dir)
+        .map_err(|error| UsageError::new(format!("{word:?} is no file, and {error}")))?;
+    // `partitions/bridge.toml` is a path in the catalog, but a missing `bridge.toml` is a missing file.
+    let without_extension = word.strip_suffix(".toml").filter(|stem| stem.contains('/'));
+    match catalog.matching(without_extension.unwrap_or(word))[..] {
+        [] => select_folder(word, dir, catalog),
+        [entry] => Ok(Selection::Named(entry.clone())),
+        ref several => {
+            let paths: Vec<String> = several.iter().map(|entry| entry.path()).collect();
+            Err(UsageError::new(format!(
+                "several scenarios are called {word:?}: name one of {}",
+                paths.join(", ")
+            )))
+        }
+    }
+}
+
+/// Looks up a word that can only stand for a folder.
+pub(super) fn select_folder(
+    word: &str,
+    dir: Option<&Path>,
+    catalog: Catalog,
+) -> Result<Selection, UsageError> {
+    let path = Path::new(word);
+    let on_disk = if path.is_dir() { Catalog::scan(path) } else { Catalog::default() };
+    if !on_disk.entries.is_empty() {
+        return Ok(Selection::DiskFolder(on_disk));
+    }
+    let folder = word.trim_end_matches('/');
+    if catalog.folders().contains(folder) {
+        return Ok(Selection::CatalogFolder(catalog.below(folder)));
+    }
+    if let Some(skipped) = on_disk.skipped.first() {
+        return Err(UsageError::new(skipped.reason.clone()));
+    }
+    if path.is_dir() {
+        return Err(UsageError::new(format!("no scenario in {word}: it has no file *.toml")));
+    }
+    Err(not_found(word, dir, &catalog))
+}
+
+fn not_found(word: &str, dir: Option<&Path>, catalog: &Catalog) -> UsageError {
+    let mut text = format!("no file, folder or scenario matches {word:?}");
+    let mut list = "chisme-sim list".to_owned();
+    if let Some(dir) = dir {
+        let dir = dir.display().to_string();
+        text += &format!(" in {dir}");
+        list += &format!(" --dir {}", quoted(&dir));
+    }
+    match suggestion(word, catalog) {
+        Some(similar) => text += &format!(": did you mean {similar}?"),
+        None => text.push(';'),
+    }
+    UsageError::new(format!("{text} `{list}` shows all scenarios"))
+}
+
+/// Returns the scenario or folder whose name is most similar to the last part of `word`.
+fn suggestion(word: &str, catalog: &Catalog) -> Option<String> {
+    let typed = Path::new(word).file_stem()?.to_str()?;
+    let mut paths: Vec<String> = catalog.entries.iter().map(Entry::path).collect();
+    paths.extend(catalog.folders());
+    let mut best = None;
+    let mut highest = SUGGESTION_THRESHOLD;
+    for path in paths {
+        let name = path.rsplit('/').next().unwrap_or(&path);
+        let similarity = strsim::normalized_damerau_levenshtein(typed, name);
+        if similarity > highest && path != word {
+            highest = similarity;
+            best = Some(path);
+        }
+    }
+    best
+}
