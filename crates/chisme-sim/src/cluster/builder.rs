@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use chisme_proto::{Record, Service};
 
-use super::{Cluster, replay};
+use super::{Cluster, random_seeds};
 use crate::secs;
 use crate::world::{Network, Setup, in_order, part_of_all};
 
@@ -196,5 +196,5 @@ impl<'a> Builder<'a> {
 /// });
 /// ```
 pub fn check<T>(seeds: impl IntoIterator<Item = u64>, test: impl Fn(&mut Cluster) -> T) -> Vec<T> {
-    replay::chosen(seeds).map(|seed| test(&mut Cluster::new(seed))).collect()
+    random_seeds::chosen(seeds).map(|seed| test(&mut Cluster::new(seed))).collect()
 }

@@ -1,13 +1,13 @@
 //! A cluster for tests: a world with its faults and its observers.
 //!
 //! This module contains the methods that change machines and links, and those that let time pass. `state` reads the
-//! state of a cluster, `assertions` checks it, and `service` returns what a service sees in production. `builder`
-//! creates clusters, and `replay` prints the command that repeats a failure.
+//! state of a cluster, `assertions` checks it, and `service_view` returns what a service sees in production. `builder`
+//! creates clusters, and `random_seeds` prints the command that repeats a failure.
 
 mod assertions;
 mod builder;
-mod replay;
-mod service;
+mod random_seeds;
+mod service_view;
 mod state;
 
 use std::fmt::Display;
@@ -22,7 +22,7 @@ use crate::observers::{Deliveries, Stream, check_snapshots};
 use crate::scenario::{Link, ScenarioError, TimedFault, validate};
 use crate::world::{Datagram, Network, NodeSet, RuleId, Scope, Setup, World, panics, part_of_all};
 pub use builder::{Builder, check};
-pub use replay::{few_seeds, runs_all, seeds};
+pub use random_seeds::{few_seeds, runs_all, seeds};
 
 /// How often a condition is checked while time passes.
 const CHECK_EVERY: Duration = millis(10);
@@ -380,7 +380,7 @@ impl Drop for Cluster {
     fn drop(&mut self) {
         // Runs of scenarios report their failures themselves.
         if std::thread::panicking() && !panics::are_caught() {
-            let again = replay::command(self.world.seed);
+            let again = random_seeds::command(self.world.seed);
             eprintln!("this was seed {} at {:?}; again: {again}", self.seed(), self.elapsed());
         }
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use chisme_proto::Instant;
 
-use super::log::Errors;
+use super::error_log::Errors;
 use super::outcome::{Change, Flight, ProcessChange, Receipt, Verdict};
 use super::run::{form, observed, verdict_of};
 use crate::cluster::Cluster;

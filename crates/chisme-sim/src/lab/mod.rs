@@ -1,7 +1,7 @@
 //! Experiments with scenarios: single runs, and many of them.
 //!
 //! - `run` runs a scenario once and returns its `outcome`. `expect` compares the figures with the expectations, and
-//!   `log` collects errors that nodes log.
+//!   `error_log` collects errors that nodes log.
 //! - `topology` builds the subnets of a scenario.
 //! - `live` is a run that stops and goes on, and tells its history.
 //! - `sweep` runs many seeds and grid points. `summary` contains the figures of several runs, and `targets` compares
@@ -9,9 +9,9 @@
 //! - `shrink` reduces failing scenarios, and `swarm` generates random ones, some of them with the subnets of
 //!   `swarm_subnets`.
 
+mod error_log;
 mod expect;
 mod live;
-mod log;
 pub mod outcome;
 mod run;
 mod shrink;

@@ -11,8 +11,8 @@ use chisme_proto::Instant;
 use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
 
+use super::error_log::Errors;
 use super::expect;
-use super::log::Errors;
 use super::outcome::{Figures, Outcome, Point, Verdict};
 use super::topology;
 use crate::cluster::Cluster;

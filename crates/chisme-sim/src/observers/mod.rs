@@ -1,24 +1,24 @@
 //! Observers of a world: they check its rules, measure it and record its history.
 //!
-//! Each one is an [`Observer`](crate::world::Observer). `stream` checks the events of every node, `deliveries` the
-//! messages, and `usage` its limits. `rules` checks the events of all nodes together, and fills the `figures`. `traffic` counts datagrams, and
+//! Each one is an [`Observer`](crate::world::Observer). `event_order` checks the events of every node, `deliveries` the
+//! messages, and `resource_limits` its limits. `invariants` checks the events of all nodes together, and fills the `figures`. `traffic` counts datagrams, and
 //! `recorder` keeps the history for the playground. `views` checks whether all views are right.
 
 mod deliveries;
+mod event_order;
 mod figures;
+mod invariants;
 mod recorder;
-mod rules;
-mod stream;
+mod resource_limits;
 mod traffic;
-mod usage;
 pub(crate) mod views;
 
 pub(crate) use deliveries::Deliveries;
+pub(crate) use event_order::{Stream, check_snapshots};
 pub use figures::{Detection, Figures};
+pub(crate) use invariants::Rules;
 pub(crate) use recorder::Recorder;
 pub use recorder::{Change, Flight, ProcessChange, Receipt, Seen};
-pub(crate) use rules::Rules;
-pub(crate) use stream::{Stream, check_snapshots};
+pub(crate) use resource_limits::{UsageLimits, check_all_queues};
 pub use traffic::Traffic;
 pub(crate) use traffic::TrafficMeter;
-pub(crate) use usage::{UsageLimits, check_all_queues};

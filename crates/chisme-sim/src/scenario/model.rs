@@ -11,7 +11,7 @@ use super::expect::{Expect, Target};
 use super::fault::TimedFault;
 use super::group::Group;
 use super::subnet::Subnet;
-use super::text;
+use super::values;
 use crate::conditions::{Link, span};
 
 /// The faults of a cluster and the expected results.
@@ -67,7 +67,7 @@ pub struct Scenario {
     #[serde(default = "yes")]
     pub all_faults_happen: bool,
     /// The seeds of a run without `--seeds`.
-    #[serde(default = "twenty_seeds", deserialize_with = "text::range")]
+    #[serde(default = "twenty_seeds", deserialize_with = "values::range")]
     pub seeds: RangeInclusive<u64>,
     /// Parameters with their values. The scenario runs for each combination. A key is the path of a
     /// setting.
@@ -105,10 +105,10 @@ const fn twenty_seeds() -> RangeInclusive<u64> {
 #[serde(default, deny_unknown_fields)]
 pub struct Ranges {
     /// The number of nodes.
-    #[serde(deserialize_with = "text::range")]
+    #[serde(deserialize_with = "values::range")]
     pub nodes: RangeInclusive<usize>,
     /// The number of faults.
-    #[serde(deserialize_with = "text::range")]
+    #[serde(deserialize_with = "values::range")]
     pub faults: RangeInclusive<usize>,
     /// The latest start of a fault after the views are complete.
     #[serde(deserialize_with = "span")]
@@ -225,7 +225,7 @@ macro_rules! tuning {
         #[serde(default, deny_unknown_fields)]
         pub struct Tuning {
             /// The preset of the detector. Settings that are given here override it.
-            #[serde(deserialize_with = "text::preset")]
+            #[serde(deserialize_with = "values::preset")]
             pub preset: Option<Preset>,
             /// The size of the tags that each node publishes from its start on, in bytes of text, 0 to 16,000.
             pub record_bytes: Option<usize>,

@@ -1,7 +1,7 @@
 //! Checks that the subnets of a scenario fit each other, and the faults of subnets.
 
+use super::key_path::{ScenarioError, meaning};
 use super::model::Scenario;
-use super::place::{ScenarioError, meaning};
 use super::subnet::{NatTable, Subnet, SubnetChange};
 
 /// The maximum number of subnets.

@@ -14,8 +14,8 @@ use rand::rngs::ChaCha8Rng;
 use super::expect::{CONVERGED, Expect, QUIET};
 use super::fault::{Attack, Cut, Fault, LEAVE_TIME, TimedFault};
 use super::group::Group;
+use super::key_path::{ScenarioError, entry, meaning};
 use super::model::{Nodes, Scenario, Tuning};
-use super::place::{ScenarioError, entry, meaning};
 use crate::conditions::{Answer, DRIFT, LONGEST, Latency, Link};
 
 /// The maximum number of repetitions of one fault.

@@ -10,7 +10,7 @@ use chisme_proto::{Input, LifelineId};
 use super::World;
 use super::event::{Lifeline, LifelineEnd, Opening, Scheduled, Sent};
 use super::network::{Fate, NOBODY};
-use super::routes::Passage;
+use super::routing::Passage;
 use crate::conditions::Tcp;
 use crate::{millis, secs};
 

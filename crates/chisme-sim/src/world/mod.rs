@@ -2,9 +2,9 @@
 //!
 //! The world knows no scenarios, faults or checks. An [`Observer`] sees everything that happens in it.
 //!
-//! - This module contains the [`World`]. `time` executes its events, `machines` changes machines and links, `dns`
-//!   answers look-ups, `lifelines` simulates TCP connections, and `acquaint` starts large clusters.
-//! - `topology` contains networks as people have them, and `routes` sends datagrams through them. Most worlds have none.
+//! - This module contains the [`World`]. `event_loop` executes its events, `machines` changes machines and links, `dns`
+//!   answers look-ups, `lifelines` simulates TCP connections, and `preformed` starts large clusters.
+//! - `topology` contains networks as people have them, and `routing` sends datagrams through them. Most worlds have none.
 //! - `event` contains the events of the `queue`. `network` decides whether and when a datagram arrives. `disturbance`
 //!   records which machines do not work as usual.
 //! - `host` is a machine with its `clock` and its process. The process runs a `member`: a production node or the
@@ -12,29 +12,29 @@
 //! - `lookahead` finds inputs that nodes can handle early, on the `second_thread`.
 //! - `dissect` classifies datagrams, `hash` contains fast hashes, and `panics` attributes panics to nodes.
 
-mod acquaint;
 mod baseline;
 mod clock;
 pub mod dissect;
 mod disturbance;
 mod dns;
 mod event;
+mod event_loop;
 mod hash;
 mod host;
-mod kernels;
+mod host_probe;
 mod lifelines;
 mod lookahead;
 mod machines;
 mod member;
 mod network;
 pub(crate) mod panics;
+mod preformed;
 mod process_log;
 mod queue;
-mod routes;
+mod routing;
 mod second_thread;
 #[cfg(test)]
 pub(crate) mod tests;
-mod time;
 mod topology;
 mod view;
 
@@ -60,7 +60,7 @@ pub(crate) use network::{EffectCounts, NodeSet, Pulse, RuleId, Scope, in_order, 
 pub(crate) use process_log::label;
 pub use process_log::{ProcessLog, describe};
 use queue::Queue;
-use routes::AskedAnew;
+use routing::AskedAnew;
 pub(crate) use topology::{Barrier, NatSettings, SubnetSettings, Topology};
 use view::SharedRegistry;
 pub(crate) use view::{SeenMember, View, change};

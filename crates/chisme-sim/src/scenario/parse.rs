@@ -6,8 +6,8 @@ use std::time::Duration;
 use toml::{Table, Value};
 
 use super::fault::{Fault, TimedFault};
+use super::key_path::{ScenarioError, meaning, replace};
 use super::model::Scenario;
-use super::place::{ScenarioError, meaning, replace};
 use super::validate::{self, MAX_AGAIN};
 
 fn syntax(error: toml::de::Error) -> ScenarioError {

@@ -352,7 +352,7 @@ impl Process {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::observers::stream::tests::named;
+    use crate::observers::event_order::tests::named;
     use crate::world::Disturbance;
     use chisme_proto::MemberState;
 
