@@ -12,7 +12,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use crate::secs;
 
 /// The maximum duration in a scenario, and the latest end of a fault: 30 days of virtual time.
-pub(crate) const LONGEST: Duration = secs(30 * 24 * 60 * 60);
+pub(crate) const MAX_DURATION: Duration = secs(30 * 24 * 60 * 60);
 
 /// The size of the queue in front of a link with limited bandwidth, in bytes.
 pub(crate) const QUEUE_BYTES: u128 = 65_536;
@@ -250,8 +250,8 @@ pub(crate) fn span<'de, D: Deserializer<'de>, T: From<Duration>>(from: D) -> Res
     let span = chisme_view::form::parse_duration(&text).map_err(|error| {
         D::Error::custom(format!("{text:?} is no duration like \"1m 30s\" or \"250ms\": {error}"))
     })?;
-    if span > LONGEST {
-        let longest = humantime::format_duration(LONGEST);
+    if span > MAX_DURATION {
+        let longest = humantime::format_duration(MAX_DURATION);
         let problem = format!("{text:?} is too long: at most {longest} are possible");
         return Err(D::Error::custom(problem));
     }

@@ -34,8 +34,8 @@
 //! let read = cluster.events_of("n1").len();
 //! cluster.leave("n3");
 //! cluster.run_for(secs(5));
-//! let news = &cluster.events_of("n1")[read..];
-//! assert!(matches!(news, [(_, Event::Left(member))] if member.name.as_str() == "n3@sim"));
+//! let events = &cluster.events_of("n1")[read..];
+//! assert!(matches!(events, [(_, Event::Left(member))] if member.name.as_str() == "n3@sim"));
 //! ```
 //!
 //! # Scenarios
@@ -65,30 +65,28 @@
 //! assert_eq!(results[0].summary().detection.count, 4 * 7);
 //! # Ok::<(), chisme_sim::scenario::ScenarioError>(())
 //! ```
-//!
-//! # Modules
-//!
-//! From the lowest layer to the highest. Each imports only lower ones:
-//!
-//! - `conditions` contains the settings of links, DNS and clocks, and [`scenario`] the faults of a cluster and the
-//!   expected results. Both are plain data.
-//! - `world` is the simulation: machines, the network, clocks, DNS answers, and one queue of events.
-//! - `faults` act on a world.
-//! - `observers` see what happens in a world. They check rules, measure, and record the history.
-//! - `cluster` is the API for tests: a world with its faults and observers.
-//! - `lab` runs scenarios: once, with many seeds, or until a failing one is small.
-//! - [`report`] sums up the results of the lab.
-//!
-//! `tests/layers.rs` checks this order.
 
-mod cluster;
-mod conditions;
-mod faults;
-mod lab;
-mod observers;
-pub mod report;
-pub mod scenario;
-mod world;
+// The modules, from the bottom up. Each imports only lower layers (`tests/architecture`).
+
+// Layer 1: plain values.
+mod conditions; // the settings of links, DNS and clocks
+
+// Layer 2: what shall happen, and where it happens. Neither knows the other.
+pub mod scenario; // the faults of a cluster and the expected results, as plain data
+mod world; // machines, the network, clocks, DNS answers, and one queue of events
+
+// Layer 3: what acts on a world, and what watches it.
+mod faults; // injects faults, and undoes them
+mod observers; // checks invariants, measures, and records the history
+
+// Layer 4: the API for tests.
+mod cluster; // a world with its faults and observers
+
+// Layer 5: experiments.
+mod lab; // runs scenarios: once, with many seeds, or until a failing one is small
+
+// Layer 6: results.
+pub mod report; // sums up the results of the lab
 
 pub use chisme_proto as proto;
 pub use chisme_proto::{Record, Service};

@@ -11,8 +11,8 @@ use crate::observers::{Deliveries, views};
 use crate::world::label;
 
 /// The maximum number of changes in a failure message, and of recent events.
-const LISTED: usize = 12;
-const SHOWN: usize = 8;
+const MAX_LISTED: usize = 12;
+const MAX_RECENT_EVENTS: usize = 8;
 
 impl Cluster {
     /// Panics unless a node sees exactly these members as up, including itself.
@@ -126,7 +126,7 @@ impl Cluster {
         for label in self.running() {
             let changes = self.changes(&label, since);
             if !changes.is_empty() && !except.contains(&label.as_str()) {
-                let shown = &changes[..changes.len().min(LISTED)];
+                let shown = &changes[..changes.len().min(MAX_LISTED)];
                 return Some(format!("{label} reports {} changes: {shown:?}", changes.len()));
             }
         }
@@ -162,7 +162,7 @@ impl Cluster {
         for (at, change) in changes_of(self.host(of), start) {
             events.push(format!("{change} at {:?}", at - start));
         }
-        let last = &events[events.len().saturating_sub(SHOWN)..];
+        let last = &events[events.len().saturating_sub(MAX_RECENT_EVENTS)..];
         parts.push(format!("its last events: {}", last.join(", ")));
         Some(parts.join("; "))
     }

@@ -11,7 +11,7 @@ use crate::secs;
 use crate::world::{Network, Setup, in_order, part_of_all};
 
 /// The time limit for a cluster to form on a network without loss.
-const FORMS_WITHIN: Duration = secs(30);
+const FORMATION_TIMEOUT: Duration = secs(30);
 
 /// A callback that changes the configuration of a node, given its number.
 type Configure<'a> = Box<dyn Fn(usize, &mut Setup) + 'a>;
@@ -119,7 +119,7 @@ impl<'a> Builder<'a> {
     /// s.
     pub fn formed(&self) -> Cluster {
         let mut cluster = self.build();
-        cluster.expect_complete_within(FORMS_WITHIN);
+        cluster.expect_complete_within(FORMATION_TIMEOUT);
         cluster
     }
 
@@ -132,7 +132,7 @@ impl<'a> Builder<'a> {
     /// period. The records do not contain the corresponding events.
     pub fn acquainted(&self) -> Cluster {
         let mut cluster = self.build();
-        cluster.world.acquaint();
+        cluster.world.preform();
         cluster
     }
 
@@ -157,7 +157,7 @@ impl<'a> Builder<'a> {
     ) -> Vec<T> {
         check(seeds, |empty| {
             *empty = self.build_with(empty.seed());
-            empty.expect_complete_within(FORMS_WITHIN);
+            empty.expect_complete_within(FORMATION_TIMEOUT);
             test(empty)
         })
     }

@@ -25,7 +25,7 @@ pub use builder::{Builder, check};
 pub use random_seeds::{few_seeds, runs_all, seeds};
 
 /// How often a condition is checked while time passes.
-const CHECK_EVERY: Duration = millis(10);
+const CHECK_INTERVAL: Duration = millis(10);
 
 /// A cluster of nodes in virtual time. The same seed and the same calls give the same run.
 ///
@@ -368,7 +368,7 @@ impl Cluster {
         let end = self.world.now + limit;
         let mut holds = condition(self);
         while !holds && self.world.now < end && self.world.end().is_none() {
-            self.run_to((self.world.now + CHECK_EVERY).min(end));
+            self.run_to((self.world.now + CHECK_INTERVAL).min(end));
             holds = condition(self);
         }
         check_snapshots(&self.world);

@@ -15,7 +15,7 @@ use crate::observers::views;
 use crate::world::{Datagram, Host, Process, ProcessLog, describe, label};
 
 /// The maximum number of labels in a message.
-const LISTED: usize = 12;
+const MAX_LISTED: usize = 12;
 
 impl Cluster {
     /// Returns the seed of this run.
@@ -224,10 +224,10 @@ pub(super) fn changes_of(host: &Host, since: Instant) -> impl Iterator<Item = (I
 /// Lists the first few labels and the number of the others.
 pub(super) fn some_of<'a>(labels: impl ExactSizeIterator<Item = &'a str>) -> String {
     let all = labels.len();
-    let listed = labels.take(LISTED).collect::<Vec<_>>().join(", ");
+    let listed = labels.take(MAX_LISTED).collect::<Vec<_>>().join(", ");
     match all {
         0 => "none".to_owned(),
-        1..=LISTED => listed,
-        _ => format!("{listed} and {} more", all - LISTED),
+        1..=MAX_LISTED => listed,
+        _ => format!("{listed} and {} more", all - MAX_LISTED),
     }
 }

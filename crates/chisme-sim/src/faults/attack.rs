@@ -22,12 +22,12 @@ const VICTIM: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 9);
 const PORT: u16 = 4747;
 
 /// The longest random payload, in bytes: the most that one UDP datagram over Ethernet holds.
-const LONGEST: usize = 1_472;
+const MAX_PAYLOAD: usize = 1_472;
 
 const KIND_HELLO: u8 = 1;
 
 /// The maximum number of recorded datagrams examined to find a suitable one.
-const TRIES: usize = 2_000;
+const MAX_CANDIDATES: usize = 2_000;
 
 /// Returns whether a fault uses datagrams that nodes have sent before.
 pub(crate) const fn needs_recordings(fault: &Fault) -> bool {
@@ -52,7 +52,7 @@ impl Attacker {
             AttackKind::WrongKey => self.hello(&"ee".repeat(32), "default", to, world),
             AttackKind::ForeignCluster => self.hello(&"c0".repeat(32), "other", to, world),
             AttackKind::Flood => {
-                let len = self.rng.random_range(0..=LONGEST);
+                let len = self.rng.random_range(0..=MAX_PAYLOAD);
                 Some((stranger, (0..len).map(|_| self.rng.random()).collect()))
             }
             AttackKind::Replay => self.recording(to, world, None),
@@ -109,7 +109,7 @@ impl Attacker {
     /// Returns an unchanged recorded datagram that was sent to this address, of this kind if one is given.
     fn recording(&mut self, to: SocketAddr, world: &World, kind: Option<u8>) -> Option<Forged> {
         // Attacked nodes receive much traffic, so most tries find a datagram.
-        for _ in 0..TRIES {
+        for _ in 0..MAX_CANDIDATES {
             let Datagram { from, to: receiver, bytes } =
                 world.datagram_log.datagrams.choose(&mut self.rng)?;
             let is_fit = kind.is_none() || bytes.get(1).copied() == kind;

@@ -199,7 +199,7 @@ impl Faults {
         self.all[number].end(world);
         let ended = &self.all[number].timed.fault;
         for other in &self.all {
-            other.set_again(ended, world);
+            other.reapply_setting(ended, world);
         }
     }
 

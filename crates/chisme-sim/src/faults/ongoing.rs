@@ -113,7 +113,7 @@ impl Ongoing {
                     self.effects += 1;
                 }
                 if self.timed.lasts.is_none() {
-                    self.start_again(world);
+                    self.restart_processes(world);
                     self.ended = Some(world.now);
                 }
             }
@@ -174,7 +174,7 @@ impl Ongoing {
                         world.start_if_gone(node);
                     }
                 }
-                Fault::Restart { .. } => self.start_again(world),
+                Fault::Restart { .. } => self.restart_processes(world),
                 Fault::Freeze(_) | Fault::Pause(_) => self.resume(world, World::thaw),
                 Fault::Stall(_) => self.resume(world, World::unstall),
                 Fault::DuplicateName(_) => {
@@ -193,7 +193,7 @@ impl Ongoing {
     }
 
     /// Starts the processes of a restart, with the clocks and the addresses that their machines have from now on.
-    fn start_again(&self, world: &mut World) {
+    fn restart_processes(&self, world: &mut World) {
         let Fault::Restart { new_address, swap_addresses, clock, .. } = self.timed.fault else {
             return;
         };
@@ -254,7 +254,7 @@ impl Ongoing {
 
     /// Applies the setting of this fault again after another fault of the same kind has ended, because that has reset
     /// it on the machines of both. Does nothing if this fault is not active.
-    pub(super) fn set_again(&self, ended: &Fault, world: &mut World) {
+    pub(super) fn reapply_setting(&self, ended: &Fault, world: &mut World) {
         let is_active = self.began.is_some() && self.ended.is_none();
         if is_active && self.timed.fault.key() == ended.key() {
             self.apply_setting(world);
@@ -280,7 +280,7 @@ impl Ongoing {
             }
             Fault::DuplicateName(_) if is_on => {
                 let running = (self.nodes.len() - self.idle.len()) as u64;
-                self.effects = running + self.late_doubles(world);
+                self.effects = running + self.late_duplicate_names(world);
             }
             Fault::Dns { .. } if is_on => {
                 for &node in &self.nodes {
@@ -332,7 +332,7 @@ impl Ongoing {
     }
 
     /// Returns how many idle machines have started while a second machine used their name.
-    fn late_doubles(&self, world: &World) -> u64 {
+    fn late_duplicate_names(&self, world: &World) -> u64 {
         let mut doubles = 0;
         for (&node, &twin) in self.nodes.iter().zip(&self.twins) {
             let idle = self.idle.iter().find(|&&(idle, _)| idle == node);

@@ -53,14 +53,14 @@ pub(super) fn verdict(expectations: &[Expectation]) -> Verdict {
     let mut missed = Vec::new();
     for line in expectations {
         if !line.met && !line.known_miss {
-            missed.push(tell(line));
+            missed.push(describe_miss(line));
         }
     }
     if missed.is_empty() { Verdict::Passed } else { Verdict::Unexpected(missed.join("; ")) }
 }
 
 /// Describes a missed expectation.
-pub(super) fn tell(line: &Expectation) -> String {
+pub(super) fn describe_miss(line: &Expectation) -> String {
     let Expectation { what, wanted, unit, .. } = line;
     let unit = if unit.is_empty() { String::new() } else { format!(" {unit}") };
     match line.got {

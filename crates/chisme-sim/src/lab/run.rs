@@ -31,10 +31,10 @@ const AFTER_VIEWS: Duration = Duration::from_secs(3);
 
 /// If an effect is expected for this many datagrams on average, the chance that it affects none is
 /// below one in a hundred million.
-const EXPECTED: f64 = 20.0;
+const EXPECTED_EFFECTS_THRESHOLD: f64 = 20.0;
 
 /// The number of events between two checks of the stop flag.
-const CHECK_STOP: u64 = 256;
+const STOP_CHECK_PERIOD: u64 = 256;
 
 /// Runs a scenario with one seed at one point of its grid. The same arguments give the same outcome
 /// on every platform. Panics are caught and reported in the outcome.
@@ -55,7 +55,7 @@ struct Stop(Arc<AtomicBool>);
 
 impl Observer for Stop {
     fn begins(&mut self, world: &World, _: &Scheduled) {
-        if world.events.is_multiple_of(CHECK_STOP) && self.0.load(Ordering::Relaxed) {
+        if world.events.is_multiple_of(STOP_CHECK_PERIOD) && self.0.load(Ordering::Relaxed) {
             world.cancel();
         }
     }
@@ -125,7 +125,7 @@ pub(super) fn observed(seed: u64) -> Cluster {
 }
 
 /// How long messages may take after the faults.
-const DELIVERED_WITHIN: Duration = secs(15);
+const DELIVERY_TIMEOUT: Duration = secs(15);
 
 /// The traffic of all nodes so far, and how long they have run together.
 #[derive(Default)]
@@ -232,7 +232,7 @@ fn start_all(cluster: &mut Cluster, scenario: &Scenario) {
         cluster.run_to(next);
     }
     if nodes.acquainted {
-        cluster.world.acquaint();
+        cluster.world.preform();
     }
 }
 
@@ -299,7 +299,7 @@ impl<'a> Run<'a> {
     fn check_messages(&mut self) {
         let are_delivered = self
             .cluster
-            .run_until(DELIVERED_WITHIN, |cluster| cluster.lost_message(Duration::ZERO).is_none());
+            .run_until(DELIVERY_TIMEOUT, |cluster| cluster.lost_message(Duration::ZERO).is_none());
         if !are_delivered && !self.has_ended() {
             let lost = self.cluster.lost_message(Duration::ZERO);
             self.found(Verdict::NotLive(lost.unwrap_or_default()));
@@ -410,7 +410,8 @@ impl<'a> Run<'a> {
                 Setting::PortUnreachable => world.network.turned_away,
                 setting => effects.of(setting),
             };
-            let is_likely = given.part.is_some_and(|part| part * sent >= EXPECTED);
+            let is_likely =
+                given.part.is_some_and(|part| part * sent >= EXPECTED_EFFECTS_THRESHOLD);
             if count > 0 || is_likely {
                 self.effect_counts.insert(format!("network: {}", given.words), count);
             }

@@ -17,7 +17,7 @@ use crate::scenario::{Scenario, entry, replace};
 const SIZES: [i64; 9] = [2, 3, 4, 5, 6, 8, 12, 16, 32];
 
 /// The minimum duration. Durations are not halved below it.
-const SHORTEST: Duration = Duration::from_millis(500);
+const MIN_DURATION: Duration = Duration::from_millis(500);
 
 /// The limits of the search.
 #[derive(Clone, Debug)]
@@ -183,7 +183,7 @@ impl<T: FnMut(&str), R: FnMut(&Scenario) -> Option<Outcome>> Search<'_, T, R> {
                 let half = Duration::from_millis(u64::try_from(span.as_millis() / 2).unwrap_or(0));
                 let text = humantime::format_duration(half).to_string();
                 let what = format!("{path} = {text:?}");
-                if half < SHORTEST
+                if half < MIN_DURATION
                     || !self.improve(&what, |table| _ = replace(table, &path, Some(text.into())))
                 {
                     break;

@@ -16,11 +16,11 @@ use super::swarm_subnets;
 use crate::scenario::{Ranges, Scenario, ScenarioError};
 
 /// The earliest start and the shortest duration of a fault, in milliseconds.
-const EARLIEST: u64 = 500;
-const SHORTEST: u64 = 200;
+const EARLIEST_FAULT_MILLIS: u64 = 500;
+const MIN_FAULT_MILLIS: u64 = 200;
 
 /// The keys that a random scenario takes from its file.
-const KEPT: [&str; 7] =
+const INHERITED_KEYS: [&str; 7] =
     ["why", "expected", "source", "liveness", "known_misses", "config", "detector"];
 
 /// The time limit after the faults: twice the longest interval between seed look-ups, through which
@@ -53,7 +53,7 @@ impl Scenario {
 fn drawn(name: &str, file: &Table, ranges: &Ranges, seed: u64) -> Result<Scenario, ScenarioError> {
     let text = Draw::new(ranges, seed).scenario(seed);
     let mut table: Table = text.parse().unwrap_or_else(|error| panic!("{error} in {text}"));
-    for key in KEPT {
+    for key in INHERITED_KEYS {
         if let Some(value) = file.get(key) {
             table.insert(key.to_owned(), value.clone());
         }
@@ -233,8 +233,8 @@ impl<'a> Draw<'a> {
 
     /// Draws the start of a fault.
     fn begin(&mut self) -> String {
-        let latest = millis(self.ranges.begin_within).max(EARLIEST);
-        self.millis(EARLIEST..=latest)
+        let latest = millis(self.ranges.begin_within).max(EARLIEST_FAULT_MILLIS);
+        self.millis(EARLIEST_FAULT_MILLIS..=latest)
     }
 
     /// Draws one of [`OTHERS`]. Most scenarios have none. Nothing may be drawn after it.
@@ -297,8 +297,8 @@ impl<'a> Draw<'a> {
                 return self.fill(latency);
             }
             "usual" => {
-                let most = millis(self.ranges.last_at_most).max(SHORTEST);
-                return self.millis(SHORTEST..=most);
+                let most = millis(self.ranges.last_at_most).max(MIN_FAULT_MILLIS);
+                return self.millis(MIN_FAULT_MILLIS..=most);
             }
             "node" => return self.rng.random_range(0..self.nodes).to_string(),
             "return" if self.coin(2) => return self.fill("\nfor = '<usual>'"),

@@ -69,7 +69,7 @@ impl Judged {
     /// Returns the missed targets as a verdict, or [`Verdict::Passed`]. Known misses do not count.
     pub fn verdict(&self) -> Verdict {
         let missed = self.expectations.iter().filter(|line| !line.met && !line.known_miss);
-        let missed: Vec<String> = missed.map(expect::tell).collect();
+        let missed: Vec<String> = missed.map(expect::describe_miss).collect();
         if missed.is_empty() {
             return Verdict::Passed;
         }

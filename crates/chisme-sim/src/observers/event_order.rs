@@ -11,7 +11,7 @@ use chisme_proto::{Event, MemberState, MemberView, NameHash, NodeName};
 use crate::world::{Observer, SeenMember, View, World, change};
 
 /// About so many members are compared each time. In a cluster of up to 128 nodes, those are all members of all snapshots.
-const MEMBERS: usize = 16_384;
+const MEMBERS_PER_CHECK: usize = 16_384;
 
 /// Checks each event when it is reported, and each changed member after that.
 pub(crate) struct Stream;
@@ -44,7 +44,7 @@ impl Observer for Stream {
 /// sample of nodes is checked each time.
 pub(crate) fn check_snapshots(world: &World) {
     let all = world.hosts.len();
-    let checked = MEMBERS.div_ceil(all.max(1)).min(all);
+    let checked = MEMBERS_PER_CHECK.div_ceil(all.max(1)).min(all);
     let first = usize::try_from(world.events % all.max(1) as u64).unwrap_or(0);
     for n in 0..checked {
         let host = &world.hosts[(first + n * all / checked) % all];

@@ -386,13 +386,13 @@ mod tests {
         let mut watch = started();
         for observer in 0..3 {
             for subject in (0..3).filter(|subject| *subject != observer) {
-                tell(&mut watch, observer, Event::Up, subject, 1).expect("it runs");
+                emit(&mut watch, observer, Event::Up, subject, 1).expect("it runs");
             }
         }
         watch
     }
 
-    fn tell(
+    fn emit(
         watch: &mut Watch,
         observer: usize,
         event: fn(MemberView) -> Event,
@@ -425,13 +425,13 @@ mod tests {
 
     fn stays_dead(mut watch: Watch) {
         end(&mut watch, 2, ProcessState::Crashed, 10);
-        tell(&mut watch, 0, Event::Down, 2, 15).expect("it is dead");
-        tell(&mut watch, 0, Event::Up, 2, 60).expect("n1 still believes in it");
-        tell(&mut watch, 0, Event::Down, 2, 70).expect("it is dead");
-        tell(&mut watch, 1, Event::Down, 2, 70).expect("it is dead");
-        tell(&mut watch, 1, Event::Up, 2, 71).expect("a datagram was still on its way");
-        tell(&mut watch, 1, Event::Down, 2, 72).expect("it is dead");
-        let error = tell(&mut watch, 1, Event::Up, 2, 100).expect_err("risen from the dead");
+        emit(&mut watch, 0, Event::Down, 2, 15).expect("it is dead");
+        emit(&mut watch, 0, Event::Up, 2, 60).expect("n1 still believes in it");
+        emit(&mut watch, 0, Event::Down, 2, 70).expect("it is dead");
+        emit(&mut watch, 1, Event::Down, 2, 70).expect("it is dead");
+        emit(&mut watch, 1, Event::Up, 2, 71).expect("a datagram was still on its way");
+        emit(&mut watch, 1, Event::Down, 2, 72).expect("it is dead");
+        let error = emit(&mut watch, 1, Event::Up, 2, 100).expect_err("risen from the dead");
         assert!(error.contains("n2 is up again") && error.contains("30s"), "{error}");
     }
 
@@ -439,12 +439,12 @@ mod tests {
     fn ended_observer_no_longer_counts() {
         let mut watch = formed();
         end(&mut watch, 2, ProcessState::Crashed, 10);
-        tell(&mut watch, 0, Event::Down, 2, 15).expect("it is dead");
+        emit(&mut watch, 0, Event::Down, 2, 15).expect("it is dead");
         let name = NameHash::of(&member(2, 1).name);
         let shows = [(name, Session::from_u64(102))];
         watch.rules.ended(1, ProcessState::Crashed, &shows, at(20));
         assert!(
-            tell(&mut watch, 0, Event::Up, 2, 41).is_err(),
+            emit(&mut watch, 0, Event::Up, 2, 41).is_err(),
             "no observer has seen it as up since 20 s"
         );
     }
@@ -462,23 +462,23 @@ mod tests {
     #[test]
     fn only_leaving_processes_may_be_left() {
         let mut watch = formed();
-        assert!(tell(&mut watch, 0, Event::Left, 1, 5).is_err());
+        assert!(emit(&mut watch, 0, Event::Left, 1, 5).is_err());
         let mut watch = formed();
         watch.rules.leaves(&World::new(1), 1);
-        tell(&mut watch, 0, Event::Left, 1, 5).expect("it is leaving");
+        emit(&mut watch, 0, Event::Left, 1, 5).expect("it is leaving");
     }
 
     #[test]
     fn unexcused_downs_of_running_processes_are_false() {
         let mut watch = formed();
-        tell(&mut watch, 0, Event::Suspect, 1, 5).expect("legal");
-        tell(&mut watch, 0, Event::Down, 1, 6).expect("legal");
+        emit(&mut watch, 0, Event::Suspect, 1, 5).expect("legal");
+        emit(&mut watch, 0, Event::Down, 1, 6).expect("legal");
         assert_eq!((watch.rules.figures.false_suspicions, watch.rules.figures.false_downs), (1, 1));
         let told = watch.rules.false_down.as_deref();
         assert_eq!(told, Some("n0 calls n1 Down at 6.000 s, which lives and can be reached"));
         watch.disturbances.begin(Disturbance::Impaired(vec![2]), at(10));
-        tell(&mut watch, 0, Event::Suspect, 2, 11).expect("legal");
-        tell(&mut watch, 0, Event::Down, 2, 12).expect("legal");
+        emit(&mut watch, 0, Event::Suspect, 2, 11).expect("legal");
+        emit(&mut watch, 0, Event::Down, 2, 12).expect("legal");
         assert_eq!((watch.rules.figures.downs, watch.rules.figures.false_downs), (2, 1));
         assert_eq!(watch.rules.figures.false_suspicions, 1);
     }
@@ -487,11 +487,11 @@ mod tests {
     fn detection_times_count_from_process_end() {
         let mut watch = formed();
         end(&mut watch, 2, ProcessState::Crashed, 10);
-        tell(&mut watch, 1, Event::Suspect, 2, 12).expect("legal");
-        tell(&mut watch, 0, Event::Suspect, 2, 13).expect("legal");
-        tell(&mut watch, 1, Event::Down, 2, 15).expect("legal");
+        emit(&mut watch, 1, Event::Suspect, 2, 12).expect("legal");
+        emit(&mut watch, 0, Event::Suspect, 2, 13).expect("legal");
+        emit(&mut watch, 1, Event::Down, 2, 15).expect("legal");
         watch.disturbances.begin(Disturbance::Impaired(vec![0]), at(15));
-        tell(&mut watch, 0, Event::Down, 2, 60).expect("legal");
+        emit(&mut watch, 0, Event::Down, 2, 60).expect("legal");
         let figures = &watch.rules.figures;
         assert_eq!((figures.downs, figures.false_downs, figures.false_suspicions), (2, 0, 0));
         assert_eq!(
@@ -506,10 +506,10 @@ mod tests {
     fn first_and_last_detection_per_process() {
         let mut watch = formed();
         end(&mut watch, 2, ProcessState::Crashed, 10);
-        tell(&mut watch, 1, Event::Down, 2, 15).expect("legal");
+        emit(&mut watch, 1, Event::Down, 2, 15).expect("legal");
         end(&mut watch, 1, ProcessState::Crashed, 16);
-        tell(&mut watch, 0, Event::Down, 2, 17).expect("legal");
-        tell(&mut watch, 0, Event::Down, 1, 20).expect("legal");
+        emit(&mut watch, 0, Event::Down, 2, 17).expect("legal");
+        emit(&mut watch, 0, Event::Down, 1, 20).expect("legal");
         assert_eq!(watch.rules.figures.first_detections, [5.0, 4.0]);
         assert_eq!(watch.rules.figures.last_detections, [7.0, 4.0]);
     }

@@ -25,11 +25,11 @@ const SENDS_PER_MACHINE: u64 = 8;
 /// are checked after every input. In larger clusters these checks would take longer than the input
 /// itself. There, one datagram in `hosts.len()` is checked, and sizes once per second. This still
 /// finds errors, because counters never decrease and an oversized map seldom shrinks.
-const SMALL: usize = 48;
+const SAMPLING_THRESHOLD: usize = 48;
 
 /// All maps and queues of a node are checked after one input in this many, and when its process or
 /// the run ends. An oversized map or queue seldom shrinks in between.
-const FILLS_OF: u64 = 64;
+const QUEUE_CHECK_PERIOD: u64 = 64;
 
 /// The measurements of one process that are compared with its limits.
 #[derive(Clone, Debug, Default)]
@@ -49,7 +49,7 @@ impl Sizes {
     /// Counts one input. Returns whether all maps and queues must be checked after it.
     fn takes(&mut self) -> bool {
         self.inputs += 1;
-        self.inputs.is_multiple_of(FILLS_OF)
+        self.inputs.is_multiple_of(QUEUE_CHECK_PERIOD)
     }
 
     /// Counts one sent datagram. Returns the number sent in the current second.
@@ -155,7 +155,7 @@ impl Observer for UsageLimits {
         let turn = self.sizes[machine].inputs + machine as u64;
         let all = world.hosts.len();
         if let Some(process) = &world.hosts[machine].process
-            && (all <= SMALL || turn.is_multiple_of(all as u64))
+            && (all <= SAMPLING_THRESHOLD || turn.is_multiple_of(all as u64))
         {
             let node = &process.node;
             self.before.insert(machine, Before { status: node.status(), members: node.members() });
@@ -183,7 +183,7 @@ impl Observer for UsageLimits {
         let Some(process) = &host.process else { return };
         let sizes = &mut self.sizes[machine];
         let second = world.now.as_nanos() / 1_000_000_000;
-        if world.hosts.len() > SMALL && sizes.looked.replace(second) == Some(second) {
+        if world.hosts.len() > SAMPLING_THRESHOLD && sizes.looked.replace(second) == Some(second) {
             return;
         }
         let status = process.node.status();

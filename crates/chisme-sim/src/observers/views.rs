@@ -8,10 +8,10 @@ use chisme_proto::{NameHash, NodeName, Session};
 use crate::world::{Host, Member, World, label};
 
 /// In larger clusters, only the records of nodes that have one are compared. All with all would take minutes.
-const ALL_RECORDS: usize = 1_000;
+const FULL_COMPARISON_THRESHOLD: usize = 1_000;
 
 /// The maximum number of differences in a failure message.
-const LISTED: usize = 12;
+const MAX_LISTED: usize = 12;
 
 /// All running nodes, sorted by name hash as the views are. If two processes have the same name, the later one counts.
 type RunningNodes = BTreeMap<NameHash, (NodeName, Session)>;
@@ -84,7 +84,7 @@ fn differences(label: &str, node: &Member, all: &RunningNodes) -> String {
     let names: BTreeSet<&NodeName> = seen.keys().chain(all.keys()).collect();
     let mut rows = Vec::new();
     for name in names {
-        if seen.get(name) != all.get(name) && rows.len() < LISTED {
+        if seen.get(name) != all.get(name) && rows.len() < MAX_LISTED {
             rows.push(format!("{name}: {:?}, not {:?}", seen.get(name), all.get(name)));
         }
     }
@@ -121,7 +121,7 @@ fn unknown_record(world: &World, laggard: &Cell<usize>) -> Option<String> {
     for (subject, node) in awake(world) {
         let local = node.local();
         let has_none = local.record.is_empty() && subject.setup.config.record.is_empty();
-        if has_none && world.hosts.len() > ALL_RECORDS {
+        if has_none && world.hosts.len() > FULL_COMPARISON_THRESHOLD {
             continue;
         }
         subjects.push((subject, local));

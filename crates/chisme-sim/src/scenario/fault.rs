@@ -14,7 +14,7 @@ use crate::conditions::{Answer, Link, span};
 pub(crate) const LEAVE_TIME: Duration = Duration::from_millis(1_500);
 
 /// The maximum number of settings listed for a link. An ellipsis stands for further ones.
-const MOST_SETTINGS: usize = 2;
+const MAX_LISTED_SETTINGS: usize = 2;
 
 /// A fault with its time.
 #[derive(Clone, Debug)]
@@ -26,13 +26,13 @@ pub struct TimedFault {
     /// The fault.
     pub fault: Fault,
     /// The repetitions that a file asks for. A complete scenario contains each of them as a fault of its own.
-    pub(super) again: Option<Again>,
+    pub(super) again: Option<Repetition>,
 }
 
 /// The number of repetitions of a fault, and the pause before each.
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Again {
+pub(super) struct Repetition {
     pub(super) times: u32,
     #[serde(deserialize_with = "span")]
     pub(super) pause: Duration,
@@ -414,8 +414,8 @@ fn in_short(link: &Link) -> String {
         return "clogged".to_owned();
     }
     let settings: Vec<String> = link.given().into_iter().map(|(_, given)| given.words).collect();
-    let rest = if settings.len() > MOST_SETTINGS { ", …" } else { "" };
-    settings[..settings.len().min(MOST_SETTINGS)].join(", ") + rest
+    let rest = if settings.len() > MAX_LISTED_SETTINGS { ", …" } else { "" };
+    settings[..settings.len().min(MAX_LISTED_SETTINGS)].join(", ") + rest
 }
 
 /// Returns the name that a value has in scenario files.

@@ -8,7 +8,7 @@ use toml::{Table, Value};
 use super::fault::{Fault, TimedFault};
 use super::key_path::{ScenarioError, meaning, replace};
 use super::model::Scenario;
-use super::validate::{self, MAX_AGAIN};
+use super::validate::{self, MAX_REPETITIONS};
 
 fn syntax(error: toml::de::Error) -> ScenarioError {
     ScenarioError::Syntax(error.to_string())
@@ -192,8 +192,8 @@ impl TimedFault {
         let Some(lasts) = self.lasts else {
             return Err(meaning("again", "begins again but never ends: give it a `for`"));
         };
-        if again.times > MAX_AGAIN {
-            let problem = format!("is {}; at most {MAX_AGAIN} are possible", again.times);
+        if again.times > MAX_REPETITIONS {
+            let problem = format!("is {}; at most {MAX_REPETITIONS} are possible", again.times);
             return Err(meaning("again.times", problem));
         }
         let first = Self { again: None, ..self };

@@ -16,10 +16,10 @@ use super::fault::{Attack, Cut, Fault, LEAVE_TIME, TimedFault};
 use super::group::Group;
 use super::key_path::{ScenarioError, entry, meaning};
 use super::model::{Nodes, Scenario, Tuning};
-use crate::conditions::{Answer, DRIFT, LONGEST, Latency, Link};
+use crate::conditions::{Answer, DRIFT, Latency, Link, MAX_DURATION};
 
 /// The maximum number of repetitions of one fault.
-pub(super) const MAX_AGAIN: u32 = 1_000;
+pub(super) const MAX_REPETITIONS: u32 = 1_000;
 
 /// The maximum number of points of a grid.
 const MAX_POINTS: usize = 10_000;
@@ -293,9 +293,9 @@ pub(crate) fn fault(
         return wrong("for", problem);
     }
     let end = end(timed, count, zones);
-    if end > LONGEST {
+    if end > MAX_DURATION {
         let end = humantime::format_duration(Duration::from_secs(end.as_secs()));
-        let longest = humantime::format_duration(LONGEST);
+        let longest = humantime::format_duration(MAX_DURATION);
         let problem = format!("ends after {end}; the faults of a scenario end within {longest}");
         return wrong(timed.fault.key(), problem);
     }

@@ -13,17 +13,17 @@ use crate::conditions::Answer;
 use crate::{millis, secs};
 
 /// While DNS flaps, how long its answers are empty and then correct again, in nanoseconds.
-const FLAP: u64 = 5_000_000_000;
+const FLAP_PERIOD_NANOS: u64 = 5_000_000_000;
 
 /// The time of a look-up, and the time until a resolver without an answer gives up.
 const LOOKUP_TIME: Duration = millis(5);
-const GIVES_UP_AFTER: Duration = secs(5);
+const LOOKUP_TIMEOUT: Duration = secs(5);
 
 impl World {
     /// Returns how long a look-up takes on a machine, successful or not.
     pub(super) fn lookup_time(&self, index: usize) -> Duration {
         match &self.hosts[index].wrong_dns {
-            Some(WrongDns { answer: Answer::Timeout, .. }) => GIVES_UP_AFTER,
+            Some(WrongDns { answer: Answer::Timeout, .. }) => LOOKUP_TIMEOUT,
             _ => LOOKUP_TIME,
         }
     }
@@ -37,7 +37,7 @@ impl World {
         peers: Vec<usize>,
     ) {
         let before = self.true_addresses(index).into_iter().map(|(_, addr)| addr).collect();
-        let wrong = WrongDns { answer, addresses, peers, before, wrong_answers: 0, asked: 0 };
+        let wrong = WrongDns { answer, addresses, peers, before, wrong_answers: 0, lookups: 0 };
         self.hosts[index].wrong_dns = Some(wrong);
     }
 
@@ -82,12 +82,12 @@ impl WrongDns {
     /// Returns the next answer. `truth` contains the seed machines and their current addresses.
     fn next_answer(&mut self, truth: &[(usize, SocketAddr)], now: Instant) -> Vec<SocketAddr> {
         let right: Vec<SocketAddr> = truth.iter().map(|&(_, addr)| addr).collect();
-        self.asked += 1;
+        self.lookups += 1;
         let answer = match self.answer {
             Answer::Empty | Answer::NoSuchName | Answer::Timeout => Vec::new(),
             Answer::Stale => self.before.clone(),
             Answer::Partial => {
-                let first = self.asked * self.addresses % right.len().max(1);
+                let first = self.lookups * self.addresses % right.len().max(1);
                 let turn = right.iter().cycle().skip(first);
                 turn.take(self.addresses.min(right.len())).copied().collect()
             }
@@ -95,7 +95,9 @@ impl WrongDns {
                 let near = truth.iter().filter(|(machine, _)| self.peers.contains(machine));
                 near.map(|&(_, addr)| addr).collect()
             }
-            Answer::Flapping if (now.as_nanos() / FLAP).is_multiple_of(2) => Vec::new(),
+            Answer::Flapping if (now.as_nanos() / FLAP_PERIOD_NANOS).is_multiple_of(2) => {
+                Vec::new()
+            }
             Answer::Flapping => right.clone(),
         };
         self.wrong_answers += u64::from(answer != right);

@@ -9,11 +9,11 @@ use super::network::{Datagram, Journey};
 
 /// An event that happens at a known time.
 pub(crate) enum Scheduled {
-    Arrive(Datagram, Option<PendingQuestion>),
-    /// A machine receives an ICMP port unreachable message for a question of its process.
-    Refused(PendingQuestion),
-    /// The kernel of a machine has answered a question.
-    KernelAnswered(PendingQuestion),
+    Arrive(Datagram, Option<PendingProbe>),
+    /// A machine receives an ICMP port unreachable message for a probe of its process.
+    Refused(PendingProbe),
+    /// The kernel of a machine has answered a probe.
+    KernelAnswered(PendingProbe),
     OpenLifeline(Opening),
     LifelineEnded(LifelineEnd),
     Wake(usize),
@@ -33,9 +33,9 @@ pub(crate) enum Scheduled {
     },
 }
 
-/// A question that a process has asked by a datagram.
+/// A probe that a process has sent as a datagram.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct PendingQuestion {
+pub(crate) struct PendingProbe {
     pub(crate) host: usize,
     pub(crate) run: u64,
     pub(crate) question: Question,
@@ -46,7 +46,7 @@ pub(crate) struct Held {
     pub(super) from: usize,
     pub(super) to: usize,
     pub(super) datagram: Datagram,
-    pub(super) asked: Option<PendingQuestion>,
+    pub(super) probe: Option<PendingProbe>,
     pub(super) journey: Journey,
 }
 

@@ -7,7 +7,7 @@ use chisme_proto::{
 };
 
 use super::World;
-use super::event::{Held, PendingQuestion, Scheduled, Sent};
+use super::event::{Held, PendingProbe, Scheduled, Sent};
 use super::host::ProcessState;
 use super::network::{Datagram, Fate, Journey};
 use super::view::change;
@@ -44,15 +44,15 @@ impl World {
             self.spins = 0;
         }
         self.now = at;
-        self.tell(|observer, world| observer.begins(world, &event));
+        self.notify(|observer, world| observer.begins(world, &event));
         self.execute(event);
     }
 
     fn execute(&mut self, event: Scheduled) {
         match event {
-            Scheduled::Arrive(datagram, asked) => self.arrive(datagram, asked),
-            Scheduled::Refused(asked) => self.refused(asked),
-            Scheduled::KernelAnswered(asked) => self.kernel_answered(asked),
+            Scheduled::Arrive(datagram, probe) => self.arrive(datagram, probe),
+            Scheduled::Refused(probe) => self.refused(probe),
+            Scheduled::KernelAnswered(probe) => self.host_probe_answered(probe),
             Scheduled::OpenLifeline(opening) => self.lifeline_opens(opening),
             Scheduled::LifelineEnded(end) => self.lifeline_ended(end),
             Scheduled::Wake(index) => self.wake(index),
@@ -81,12 +81,12 @@ impl World {
         self.feed(index, Input::SeedsResolved(contacts));
     }
 
-    pub(super) fn arrive(&mut self, datagram: Datagram, asked: Option<PendingQuestion>) {
+    pub(super) fn arrive(&mut self, datagram: Datagram, probe: Option<PendingProbe>) {
         let Some(&index) = self.owners.get(&datagram.to) else {
             return self.arrive_elsewhere(datagram);
         };
         if self.hosts[index].process.is_none() {
-            return self.turn_away(index, datagram.bytes.len(), asked);
+            return self.turn_away(index, datagram.bytes.len(), probe);
         }
         match self.hosts[index].set_aside(datagram, self.now) {
             Some(datagram) => self.handle(index, &datagram),
@@ -96,15 +96,15 @@ impl World {
 
     /// Replies to a question with ICMP port unreachable if no process runs there and the network has
     /// this enabled. Only the sockets of questions get such errors.
-    fn turn_away(&mut self, index: usize, len: usize, asked: Option<PendingQuestion>) {
-        let Some(asked) = asked.filter(|_| self.network.port_unreachable) else { return };
-        if let Fate::Arrives(journey) = self.network.fate(index, asked.host, len, self.now) {
+    fn turn_away(&mut self, index: usize, len: usize, probe: Option<PendingProbe>) {
+        let Some(probe) = probe.filter(|_| self.network.port_unreachable) else { return };
+        if let Fate::Arrives(journey) = self.network.fate(index, probe.host, len, self.now) {
             self.network.turned_away += 1;
-            self.schedule(self.now + journey.after, Scheduled::Refused(asked));
+            self.schedule(self.now + journey.after, Scheduled::Refused(probe));
         }
     }
 
-    fn refused(&mut self, PendingQuestion { host, run, question }: PendingQuestion) {
+    fn refused(&mut self, PendingProbe { host, run, question }: PendingProbe) {
         let machine = &self.hosts[host];
         let reads = machine.process.as_ref().is_some_and(|process| process.reads());
         if reads && machine.run == run {
@@ -200,12 +200,12 @@ impl World {
         if !std::mem::take(&mut process.has_handled_early) {
             self.hand_over(index, input);
         }
-        self.tell(|observer, world| observer.handled(world, index));
+        self.notify(|observer, world| observer.handled(world, index));
         self.drain(index);
     }
 
     fn hand_over(&mut self, index: usize, input: Input<'_>) {
-        self.tell(|observer, world| observer.input(world, index, &input));
+        self.notify(|observer, world| observer.input(world, index, &input));
         let host = &mut self.hosts[index];
         if let Some(process) = &mut host.process {
             process.node.handle_input(input, host.clock.local(self.now));
@@ -222,7 +222,7 @@ impl World {
             self.carry_out(index, output);
         }
         self.set_alarm(index);
-        self.tell(|observer, world| observer.drained(world, index, &changed));
+        self.notify(|observer, world| observer.drained(world, index, &changed));
     }
 
     /// Asks a node for its first timer, and schedules a wake-up for it.
@@ -249,14 +249,14 @@ impl World {
         let record = &mut self.hosts[index].record;
         match output {
             Output::Transmit { to, bytes, question } => self.transmit(index, to, bytes, question),
-            Output::AskAnew { to, bytes } => self.ask_anew(index, to, bytes),
-            Output::AskKernel { member, question } => self.ask_kernel(index, member, question),
+            Output::AskAnew { to, bytes } => self.send_from_ephemeral_port(index, to, bytes),
+            Output::AskKernel { member, question } => self.probe_host(index, member, question),
             Output::OpenLifeline { lifeline, to, bytes } => {
                 self.open_lifeline(index, lifeline, to, bytes);
             }
             Output::CloseLifeline(lifeline) => _ = self.lifelines.remove(&(index, lifeline)),
             Output::Event(event) => {
-                self.tell(|observer, world| observer.event(world, index, &event));
+                self.notify(|observer, world| observer.event(world, index, &event));
                 let host = &mut self.hosts[index];
                 host.record.view.apply(&event);
                 if !self.keeps_events {
@@ -285,7 +285,7 @@ impl World {
             Output::RecordEdited { request, result } => record.edited.push((request, result)),
             Output::Received(received) => {
                 record.received.push((now, received.clone()));
-                self.tell(|observer, world| observer.received(world, index, &received));
+                self.notify(|observer, world| observer.received(world, index, &received));
             }
             Output::Published { request, result } => record.published.push((request, result)),
             Output::Stopped(reason) => {
@@ -302,21 +302,22 @@ impl World {
 
     fn transmit(&mut self, index: usize, to: SocketAddr, bytes: Vec<u8>, asks: Option<Question>) {
         let run = self.hosts[index].run;
-        let asked = asks.map(|question| PendingQuestion { host: index, run, question });
-        if asked.is_some() {
-            self.hosts[index].last_asked = asked;
+        let probe = asks.map(|question| PendingProbe { host: index, run, question });
+        if probe.is_some() {
+            self.hosts[index].last_probe = probe;
         }
         if self.topology.is_some() {
             // A question leaves from a socket of its own.
-            let port = if asked.is_some() { self.asked_anew.next_port() } else { DEFAULT_PORT };
+            let port =
+                if probe.is_some() { self.ephemeral_ports.next_port() } else { DEFAULT_PORT };
             // The route replaces the source address.
-            return self.transmit_routed(index, port, Datagram { from: to, to, bytes }, asked);
+            return self.transmit_routed(index, port, Datagram { from: to, to, bytes }, probe);
         }
         let Some(from) = self.hosts[index].source_for(to) else { return };
         let datagram = Datagram { from, to, bytes };
         self.datagram_log.take(&datagram, self.now);
         let receiver = self.receiver(to);
-        self.forward(index, receiver, datagram, asked);
+        self.forward(index, receiver, datagram, probe);
     }
 
     /// Hands a datagram to the network, which decides whether and when it arrives.
@@ -326,14 +327,14 @@ impl World {
         index: usize,
         receiver: usize,
         datagram: Datagram,
-        asked: Option<PendingQuestion>,
+        probe: Option<PendingProbe>,
     ) {
         let fate = self.network.fate(index, receiver, datagram.bytes.len(), self.now);
         let arrives = match &fate {
             Fate::Arrives(journey) => Some(journey.after),
             Fate::Lost | Fate::Held(_) => None,
         };
-        self.tell(|observer, world| {
+        self.notify(|observer, world| {
             let bytes = datagram.bytes.as_slice();
             let datagram = Some(&datagram);
             observer.sent(world, &Sent { from: index, to: receiver, bytes, datagram, arrives });
@@ -342,23 +343,18 @@ impl World {
             Fate::Lost => {}
             Fate::Held(_) if self.held.len() >= MAX_HELD => {}
             Fate::Held(journey) => {
-                self.held.push(Held { from: index, to: receiver, datagram, asked, journey });
+                self.held.push(Held { from: index, to: receiver, datagram, probe, journey });
             }
-            Fate::Arrives(journey) => self.deliver(datagram, asked, &journey),
+            Fate::Arrives(journey) => self.deliver(datagram, probe, &journey),
         }
     }
 
-    fn deliver(
-        &mut self,
-        mut datagram: Datagram,
-        asked: Option<PendingQuestion>,
-        journey: &Journey,
-    ) {
+    fn deliver(&mut self, mut datagram: Datagram, probe: Option<PendingProbe>, journey: &Journey) {
         journey.damage.inflict(&mut datagram.bytes);
         for late in [journey.again, journey.replayed].into_iter().flatten() {
-            self.schedule(self.now + late, Scheduled::Arrive(datagram.clone(), asked));
+            self.schedule(self.now + late, Scheduled::Arrive(datagram.clone(), probe));
         }
-        self.schedule(self.now + journey.after, Scheduled::Arrive(datagram, asked));
+        self.schedule(self.now + journey.after, Scheduled::Arrive(datagram, probe));
     }
 
     /// Delivers all datagrams that are no longer held back, in the order in which they were sent.
@@ -368,7 +364,7 @@ impl World {
                 self.held.push(held);
                 continue;
             }
-            self.deliver(held.datagram, held.asked, &held.journey);
+            self.deliver(held.datagram, held.probe, &held.journey);
         }
     }
 

@@ -15,7 +15,7 @@ use rand::rngs::ChaCha8Rng;
 
 use super::baseline::Baseline;
 use super::clock::Clock;
-use super::event::PendingQuestion;
+use super::event::PendingProbe;
 use super::member::Member;
 use super::network::Datagram;
 use super::panics;
@@ -129,7 +129,7 @@ pub(crate) struct Host {
     /// The DNS fault on this machine, if there is one.
     pub(super) wrong_dns: Option<WrongDns>,
     /// The last question of its processes that a host could refuse.
-    pub(crate) last_asked: Option<PendingQuestion>,
+    pub(crate) last_probe: Option<PendingProbe>,
     /// The last good DNS answer of the current process.
     pub(crate) good_seeds: Vec<SocketAddr>,
     /// A separate generator, so that random numbers of other machines do not affect this one.
@@ -163,7 +163,7 @@ pub(super) struct WrongDns {
     pub(super) before: Vec<SocketAddr>,
     /// The number of wrong answers.
     pub(super) wrong_answers: u64,
-    pub(super) asked: usize,
+    pub(super) lookups: usize,
 }
 
 /// A running node.
@@ -216,7 +216,7 @@ impl Host {
             per_datagram: Duration::ZERO,
             overflowed: 0,
             wrong_dns: None,
-            last_asked: None,
+            last_probe: None,
             good_seeds: Vec::new(),
             rng,
         }

@@ -1,17 +1,17 @@
-//! Questions to the kernel of a machine, which answers while its process is frozen.
+//! Host probes: the kernel of a machine answers them even while its process is frozen.
 
 use std::net::SocketAddr;
 
 use chisme_proto::{Input, Question};
 
 use super::World;
-use super::event::{PendingQuestion, Scheduled};
+use super::event::{PendingProbe, Scheduled};
 use super::network::Fate;
 
 impl World {
-    /// Asks the kernel of the machine that has this address. A machine without a process counts as dead, unless the network
+    /// Probes the kernel of the machine that has this address. A machine without a process counts as dead, unless the network
     /// has `port_unreachable`.
-    pub(super) fn ask_kernel(&mut self, index: usize, member: SocketAddr, question: Question) {
+    pub(super) fn probe_host(&mut self, index: usize, member: SocketAddr, question: Question) {
         let receiver = self.passage(index, member).machine;
         let Some(host) = self.hosts.get(receiver) else { return };
         let is_dead = host.process.is_none() && !self.network.port_unreachable;
@@ -25,13 +25,13 @@ impl World {
         let Fate::Arrives(back) = self.network.fate_of_segment(receiver, index, arrives) else {
             return;
         };
-        let asked = PendingQuestion { host: index, run: self.hosts[index].run, question };
-        self.schedule(arrives + back.after, Scheduled::KernelAnswered(asked));
+        let probe = PendingProbe { host: index, run: self.hosts[index].run, question };
+        self.schedule(arrives + back.after, Scheduled::KernelAnswered(probe));
     }
 
-    pub(super) fn kernel_answered(
+    pub(super) fn host_probe_answered(
         &mut self,
-        PendingQuestion { host, run, question }: PendingQuestion,
+        PendingProbe { host, run, question }: PendingProbe,
     ) {
         let machine = &self.hosts[host];
         let reads = machine.process.as_ref().is_some_and(|process| process.reads());

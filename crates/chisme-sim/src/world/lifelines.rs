@@ -15,8 +15,9 @@ use crate::conditions::Tcp;
 use crate::{millis, secs};
 
 /// When a lost TCP segment is sent again, counted from the first time. After the last one the sender gives up.
-const SENT_AFTER: [Duration; 5] = [millis(0), millis(200), millis(600), millis(1_400), GIVES_UP];
-const GIVES_UP: Duration = secs(3);
+const RETRANSMISSION_TIMES: [Duration; 5] =
+    [millis(0), millis(200), millis(600), millis(1_400), SEGMENT_TIMEOUT];
+const SEGMENT_TIMEOUT: Duration = secs(3);
 
 impl World {
     pub(super) fn open_lifeline(
@@ -27,22 +28,22 @@ impl World {
         bytes: Vec<u8>,
     ) {
         let Passage { machine: to, from, to: addr } = self.passage(host, addr);
-        self.tell(|observer, world| {
+        self.notify(|observer, world| {
             let sent = Sent { from: host, to, bytes: &bytes, datagram: None, arrives: None };
             observer.sent(world, &sent);
         });
         let run = self.hosts[host].run;
         let failure = LifelineEnd { host, run, lifeline, was_open: false };
         if to == NOBODY && self.topology.is_some() {
-            return self.schedule(self.now + GIVES_UP, Scheduled::LifelineEnded(failure));
+            return self.schedule(self.now + SEGMENT_TIMEOUT, Scheduled::LifelineEnded(failure));
         }
         let tcp = self.network.tcp(host, to, self.now);
         let Some(after) = self.segment(host, to) else {
-            return self.schedule(self.now + GIVES_UP, Scheduled::LifelineEnded(failure));
+            return self.schedule(self.now + SEGMENT_TIMEOUT, Scheduled::LifelineEnded(failure));
         };
         match tcp {
             Some(Tcp::Block) => {
-                self.schedule(self.now + GIVES_UP, Scheduled::LifelineEnded(failure));
+                self.schedule(self.now + SEGMENT_TIMEOUT, Scheduled::LifelineEnded(failure));
             }
             Some(Tcp::Reset) => self.schedule(self.now + after, Scheduled::LifelineEnded(failure)),
             Some(Tcp::Forget) | None => {
@@ -72,9 +73,9 @@ impl World {
         let target = &mut self.hosts[receiver];
         let Some(process) = &mut target.process else {
             if self.network.port_unreachable {
-                self.tell_end(receiver, failure);
+                self.report_end(receiver, failure);
             } else {
-                self.schedule(self.now + GIVES_UP, Scheduled::LifelineEnded(failure));
+                self.schedule(self.now + SEGMENT_TIMEOUT, Scheduled::LifelineEnded(failure));
             }
             return;
         };
@@ -86,7 +87,7 @@ impl World {
         if is_accepted {
             self.lifelines.insert((host, lifeline), Lifeline { run, to: receiver, to_run });
         } else {
-            self.tell_end(receiver, LifelineEnd { was_open: true, ..failure });
+            self.report_end(receiver, LifelineEnd { was_open: true, ..failure });
         }
     }
 
@@ -104,13 +105,13 @@ impl World {
         for end in ended {
             self.lifelines.remove(&(end.host, end.lifeline));
             if kernel_runs {
-                self.tell_end(machine, end);
+                self.report_end(machine, end);
             }
         }
     }
 
     /// The machine `from` tells another one that a connection has ended.
-    fn tell_end(&mut self, from: usize, end: LifelineEnd) {
+    fn report_end(&mut self, from: usize, end: LifelineEnd) {
         if let Some(topology) = &self.topology
             && !topology.connects(from, end.host)
         {
@@ -142,7 +143,7 @@ impl World {
     /// Returns how long a TCP segment takes from one machine to another, with its retransmissions. Returns none if
     /// all of them are lost.
     fn segment(&mut self, from: usize, to: usize) -> Option<Duration> {
-        SENT_AFTER.into_iter().find_map(|wait| {
+        RETRANSMISSION_TIMES.into_iter().find_map(|wait| {
             match self.network.fate_of_segment(from, to, self.now + wait) {
                 Fate::Arrives(journey) => Some(wait + journey.after),
                 Fate::Lost | Fate::Held(_) => None,

@@ -152,7 +152,7 @@ impl World {
     /// If the next event of a machine is certain to give its node one input, takes the node out of its process.
     fn lend(&mut self, machine: usize, at: Instant, event: &Scheduled) -> Option<Loan> {
         let input = self.certain_input(machine, at, event)?;
-        self.tell(|observer, world| observer.input(world, machine, &input.as_input()));
+        self.notify(|observer, world| observer.input(world, machine, &input.as_input()));
         let host = &mut self.hosts[machine];
         let process = host.process.as_mut()?;
         process.has_handled_early = true;

@@ -14,7 +14,7 @@ use super::{Observer, World};
 use crate::conditions::Link;
 
 /// The number of requests whose answers nobody reads. Those of tests begin with 1.
-const NOBODY_ASKED: RequestId = RequestId(0);
+const UNTRACKED_REQUEST: RequestId = RequestId(0);
 
 impl World {
     /// Starts a process on a machine that has none.
@@ -32,7 +32,7 @@ impl World {
         for &addr in &host.bound {
             self.owners.insert(addr, index);
         }
-        self.tell(|observer, world| observer.started(world, index));
+        self.notify(|observer, world| observer.started(world, index));
         self.drain(index);
         if self.follows_majorities {
             self.feed(index, Input::Command(Command::FollowContacts));
@@ -55,7 +55,7 @@ impl World {
     }
 
     pub(super) fn end_process(&mut self, index: usize, how: ProcessState) {
-        self.tell(|observer, world| observer.ends(world, index, how));
+        self.notify(|observer, world| observer.ends(world, index, how));
         let kernel_runs = how != ProcessState::Crashed || self.network.port_unreachable;
         self.close_connections(index, kernel_runs);
         self.hosts[index].end(self.now);
@@ -66,7 +66,7 @@ impl World {
     /// Passes a command to a node.
     pub(crate) fn command(&mut self, index: usize, command: Command) {
         if let Command::Leave = command {
-            self.tell(|observer, world| observer.leaves(world, index));
+            self.notify(|observer, world| observer.leaves(world, index));
             self.disturbances.mark_disturbed(index);
         }
         self.feed(index, Input::Command(command));
@@ -90,7 +90,7 @@ impl World {
         }
         host.setup.config.record.tags.clone_from(&tags);
         let edit = RecordEdit::SetTags(tags);
-        self.command(index, Command::EditRecord { request: NOBODY_ASKED, edit });
+        self.command(index, Command::EditRecord { request: UNTRACKED_REQUEST, edit });
         true
     }
 
@@ -102,7 +102,7 @@ impl World {
         }
         let topic = "scenario".to_owned();
         let data = host.label.clone().into_bytes();
-        let request = NOBODY_ASKED;
+        let request = UNTRACKED_REQUEST;
         let kind = MessageKind::Once;
         self.command(index, Command::Publish { request, topic, data, kind });
         true
@@ -112,7 +112,7 @@ impl World {
         let Some(process) = &mut self.hosts[index].process else { return false };
         process.frozen += 1;
         if process.frozen == 1 {
-            self.tell(|observer, world| observer.frozen(world, index, true));
+            self.notify(|observer, world| observer.frozen(world, index, true));
         }
         true
     }
@@ -125,7 +125,7 @@ impl World {
         }
         let seeds_came = std::mem::take(&mut process.seeds_came);
         let ended = std::mem::take(&mut process.ended_lifelines);
-        self.tell(|observer, world| observer.frozen(world, index, false));
+        self.notify(|observer, world| observer.frozen(world, index, false));
         self.read_now(index);
         for (lifeline, was_open) in ended {
             self.feed(index, Input::LifelineEnded { lifeline, was_open });
@@ -243,8 +243,8 @@ impl World {
     /// Sends a node a forged ICMP port unreachable message. The kernel drops it unless it is about a question of the
     /// node.
     pub(crate) fn refuse(&mut self, index: usize) {
-        if let Some(asked) = self.hosts[index].last_asked {
-            self.schedule(self.now, Scheduled::Refused(asked));
+        if let Some(probe) = self.hosts[index].last_probe {
+            self.schedule(self.now, Scheduled::Refused(probe));
         }
     }
 

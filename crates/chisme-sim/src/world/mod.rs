@@ -60,7 +60,7 @@ pub(crate) use network::{EffectCounts, NodeSet, Pulse, RuleId, Scope, in_order, 
 pub(crate) use process_log::label;
 pub use process_log::{ProcessLog, describe};
 use queue::Queue;
-use routing::AskedAnew;
+use routing::EphemeralPorts;
 pub(crate) use topology::{Barrier, NatSettings, SubnetSettings, Topology};
 use view::SharedRegistry;
 pub(crate) use view::{SeenMember, View, change};
@@ -124,7 +124,7 @@ pub(crate) struct World {
     /// The subnets of the machines. None if each has one address that all others reach.
     pub(crate) topology: Option<Topology>,
     /// Datagrams that wait for an answer at a port of their own.
-    asked_anew: AskedAnew,
+    ephemeral_ports: EphemeralPorts,
     pub(crate) disturbances: Disturbances,
     queue: Queue<Scheduled>,
     /// None if the world runs on one thread.
@@ -186,7 +186,7 @@ impl World {
             registry: SharedRegistry::default(),
             network: Network::new(seed),
             topology: None,
-            asked_anew: AskedAnew::default(),
+            ephemeral_ports: EphemeralPorts::default(),
             disturbances: Disturbances::default(),
             queue: Queue::default(),
             lookahead: None,
@@ -273,11 +273,11 @@ impl World {
     }
 
     /// Calls a method of each observer.
-    fn tell(&mut self, call: impl Fn(&mut dyn Observer, &Self)) {
+    fn notify(&mut self, call: impl Fn(&mut dyn Observer, &Self)) {
         let observers = std::mem::take(&mut self.observers);
-        let mut telling = Telling { world: self, observers };
-        for observer in &mut telling.observers {
-            call(&mut **observer, telling.world);
+        let mut notifying = Notifying { world: self, observers };
+        for observer in &mut notifying.observers {
+            call(&mut **observer, notifying.world);
         }
     }
 }
@@ -288,12 +288,12 @@ pub(crate) fn seconds(at: Instant) -> f64 {
 }
 
 /// Puts the observers back into their world, even if one of them panics.
-struct Telling<'a> {
+struct Notifying<'a> {
     world: &'a mut World,
     observers: Vec<Box<dyn Observer>>,
 }
 
-impl Drop for Telling<'_> {
+impl Drop for Notifying<'_> {
     fn drop(&mut self) {
         self.world.observers = std::mem::take(&mut self.observers);
     }

@@ -7,14 +7,14 @@ use chisme_proto::{Command, Event, Identity, Input, NameHash, Output};
 use super::World;
 
 /// The number of members passed to a node in one command. Bounds the outputs that queue up in it.
-const AT_ONCE: usize = 256;
+const BATCH_SIZE: usize = 256;
 
 impl World {
     /// Tells every node about all other nodes. Their `Up` events are replaced by a view. An observer compares it
     /// with the members that each node has.
     ///
     /// Only for clusters whose nodes have just been started: earlier views are dropped.
-    pub(crate) fn acquaint(&mut self) {
+    pub(crate) fn preform(&mut self) {
         // Sorted by name hash, so that each insert appends to the node's table.
         let mut everybody = BTreeMap::new();
         for (_, node) in self.running() {
@@ -31,15 +31,15 @@ impl World {
             processes.push((member.name.clone(), member.session));
         }
         for index in 0..self.hosts.len() {
-            self.acquaint_one(index, &everybody);
+            self.preform_node(index, &everybody);
             let host = &mut self.hosts[index];
             host.record.view.set_others(&processes, &host.setup.name);
         }
-        self.tell(|observer, world| observer.acquainted(world));
+        self.notify(|observer, world| observer.acquainted(world));
     }
 
-    fn acquaint_one(&mut self, index: usize, everybody: &[Identity]) {
-        for some in everybody.chunks(AT_ONCE) {
+    fn preform_node(&mut self, index: usize, everybody: &[Identity]) {
+        for some in everybody.chunks(BATCH_SIZE) {
             let local = self.hosts[index].clock.local(self.now);
             let Some(process) = &mut self.hosts[index].process else { return };
             let assume = Input::Command(Command::Assume(some.to_vec()));

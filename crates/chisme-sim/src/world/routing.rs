@@ -10,24 +10,24 @@ use std::time::Duration;
 use chisme_proto::{Command, DEFAULT_PORT, Endpoints, Input, Instant};
 
 use super::World;
-use super::event::{PendingQuestion, Scheduled, Sent};
+use super::event::{PendingProbe, Scheduled, Sent};
 use super::host::Setup;
 use super::network::{Datagram, NOBODY};
 use super::topology::{Arrival, Route, Topology};
 use crate::secs;
 
 /// How often a process compares the addresses of its host.
-const COMPARE_EVERY: Duration = secs(2);
+const ADDRESS_POLL_INTERVAL: Duration = secs(2);
 
 /// How long a node waits for an answer at a port of its own.
-const ANSWER_WITHIN: Duration = secs(1);
+const RESPONSE_TIMEOUT: Duration = secs(1);
 
 /// The first port of sockets that have no fixed one.
 const FIRST_PORT: u16 = 32_768;
 
 /// Datagrams that left from a port of their own and wait for an answer there.
 #[derive(Debug, Default)]
-pub(super) struct AskedAnew {
+pub(super) struct EphemeralPorts {
     /// How many such ports were used.
     used: u16,
     /// By port.
@@ -51,7 +51,7 @@ pub(super) struct Passage {
     pub(super) to: SocketAddr,
 }
 
-impl AskedAnew {
+impl EphemeralPorts {
     /// Returns the port of the next socket. Ports are used again after 32,768 others.
     pub(super) const fn next_port(&mut self) -> u16 {
         self.used = (self.used + 1) % FIRST_PORT;
@@ -107,7 +107,10 @@ impl World {
         }
         let run = host.run;
         self.disturbances.mark_disturbed(index);
-        self.schedule(self.now + COMPARE_EVERY, Scheduled::AddressesCompared { host: index, run });
+        self.schedule(
+            self.now + ADDRESS_POLL_INTERVAL,
+            Scheduled::AddressesCompared { host: index, run },
+        );
         true
     }
 
@@ -119,7 +122,7 @@ impl World {
         }
         if host.is_frozen() {
             let again = Scheduled::AddressesCompared { host: index, run };
-            return self.schedule(self.now + COMPARE_EVERY, again);
+            return self.schedule(self.now + ADDRESS_POLL_INTERVAL, again);
         }
         let mut endpoints = Endpoints::default();
         for &addr in host.setup.advertised.iter().flatten() {
@@ -138,7 +141,7 @@ impl World {
         index: usize,
         port: u16,
         mut datagram: Datagram,
-        asked: Option<PendingQuestion>,
+        probe: Option<PendingProbe>,
     ) {
         let to = datagram.to;
         let Some(topology) = &mut self.topology else { return };
@@ -148,11 +151,11 @@ impl World {
         match topology.route(index, port, to, self.now) {
             Route::To(Arrival { machine, from, to }) => {
                 let datagram = Datagram { from, to, bytes: datagram.bytes };
-                self.forward(index, machine, datagram, asked);
+                self.forward(index, machine, datagram, probe);
             }
             Route::Refused => {
                 self.lose(index, &datagram);
-                self.refuse_on_the_way(asked);
+                self.refuse_on_the_way(probe);
             }
             Route::Nowhere => self.lose(index, &datagram),
         }
@@ -160,7 +163,7 @@ impl World {
 
     /// Tells the observers of a datagram that reaches no machine.
     fn lose(&mut self, index: usize, datagram: &Datagram) {
-        self.tell(|observer, world| {
+        self.notify(|observer, world| {
             let bytes = datagram.bytes.as_slice();
             let datagram = Some(datagram);
             observer.sent(world, &Sent { from: index, to: NOBODY, bytes, datagram, arrives: None });
@@ -168,11 +171,11 @@ impl World {
     }
 
     /// A NAT answers a question with ICMP port unreachable, if the network has this enabled.
-    fn refuse_on_the_way(&mut self, asked: Option<PendingQuestion>) {
-        let Some(asked) = asked else { return };
+    fn refuse_on_the_way(&mut self, probe: Option<PendingProbe>) {
+        let Some(probe) = probe else { return };
         if self.network.port_unreachable {
-            let latency = self.network.latency(asked.host);
-            self.schedule(self.now + latency, Scheduled::Refused(asked));
+            let latency = self.network.latency(probe.host);
+            self.schedule(self.now + latency, Scheduled::Refused(probe));
         }
     }
 
@@ -182,7 +185,7 @@ impl World {
             let machine = self.owners.get(&to).copied().unwrap_or(NOBODY);
             return Passage { machine, from: self.hosts[index].source_for(to), to };
         };
-        let port = self.asked_anew.next_port();
+        let port = self.ephemeral_ports.next_port();
         match topology.route(index, port, to, self.now) {
             Route::To(Arrival { machine, from, to }) => Passage { machine, from: Some(from), to },
             Route::Refused | Route::Nowhere => Passage { machine: NOBODY, from: None, to },
@@ -190,13 +193,18 @@ impl World {
     }
 
     /// Sends a datagram from a new port, and waits for an answer there.
-    pub(super) fn ask_anew(&mut self, index: usize, to: SocketAddr, bytes: Vec<u8>) {
-        let port = self.asked_anew.next_port();
+    pub(super) fn send_from_ephemeral_port(
+        &mut self,
+        index: usize,
+        to: SocketAddr,
+        bytes: Vec<u8>,
+    ) {
+        let port = self.ephemeral_ports.next_port();
         let now = self.now;
-        self.asked_anew.waiting.retain(|_, waiting| waiting.until >= now);
+        self.ephemeral_ports.waiting.retain(|_, waiting| waiting.until >= now);
         let waiting =
-            Waiting { host: index, run: self.hosts[index].run, to, until: now + ANSWER_WITHIN };
-        self.asked_anew.waiting.insert(port, waiting);
+            Waiting { host: index, run: self.hosts[index].run, to, until: now + RESPONSE_TIMEOUT };
+        self.ephemeral_ports.waiting.insert(port, waiting);
         if self.topology.is_some() {
             return self.transmit_routed(index, port, Datagram { from: to, to, bytes }, None);
         }
@@ -213,7 +221,7 @@ impl World {
         if let Some(&owner) = self.owners.get(&addr) {
             return owner;
         }
-        let Some(waiting) = self.asked_anew.waiting.get(&addr.port()) else { return NOBODY };
+        let Some(waiting) = self.ephemeral_ports.waiting.get(&addr.port()) else { return NOBODY };
         let mut own = self.hosts[waiting.host].bound.iter();
         let is_own = own.any(|own| own.ip() == addr.ip());
         if is_own { waiting.host } else { NOBODY }
@@ -222,7 +230,7 @@ impl World {
     /// Handles a datagram to an address at which no node listens. It may be the answer to a datagram from a new port.
     pub(super) fn arrive_elsewhere(&mut self, mut datagram: Datagram) {
         let port = datagram.to.port();
-        let Some(waiting) = self.asked_anew.waiting.get(&port) else {
+        let Some(waiting) = self.ephemeral_ports.waiting.get(&port) else {
             if self.topology.is_none() {
                 self.datagram_log.astray.push(datagram);
             }
@@ -234,7 +242,7 @@ impl World {
         let Some(&own) = own else { return };
         if is_expected && waiting.until >= self.now {
             datagram.to = own;
-            self.asked_anew.waiting.remove(&port);
+            self.ephemeral_ports.waiting.remove(&port);
             self.arrive(datagram, None);
         }
     }

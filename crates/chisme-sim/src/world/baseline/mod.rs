@@ -24,7 +24,7 @@ pub(crate) use codec::FIRST_BYTE;
 use codec::{Codec, Id};
 
 /// How often a node without peers resolves its seeds, the same as a production node does at first.
-const ALONE: Duration = crate::secs(1);
+const SEED_RETRY_INTERVAL: Duration = crate::secs(1);
 
 /// One foca instance with its timers and its published view.
 pub(crate) struct Baseline {
@@ -80,7 +80,7 @@ impl Baseline {
             stopped: false,
             phase: u16::from_le_bytes([seed[0], seed[1]]),
         };
-        baseline.schedule(now + ALONE, Due::Seeds);
+        baseline.schedule(now + SEED_RETRY_INTERVAL, Due::Seeds);
         baseline
     }
 
@@ -169,7 +169,7 @@ impl Baseline {
                     if self.up == 0 {
                         self.outputs.push_back(Output::ResolveSeeds);
                     }
-                    self.schedule(now + ALONE, Due::Seeds);
+                    self.schedule(now + SEED_RETRY_INTERVAL, Due::Seeds);
                 }
             }
             self.carry_out(effects, now);
