@@ -1,5 +1,4 @@
 //! The protocol and the simulator under virtual time, in one program, because linking one is faster than linking forty.
 
-mod layers;
 mod protocol;
 mod simulator;
