@@ -1,9 +1,9 @@
 //! What users of the crate rely on, and the rules of its own structure.
 
-mod assume;
-mod components;
-mod crashes;
-mod document;
+mod anti_entropy;
+mod assumed_members;
+mod component_isolation;
 mod handshake;
-mod pages;
+mod process_crashes;
+mod protocol_document;
 mod seeds;

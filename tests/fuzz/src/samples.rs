@@ -10,10 +10,10 @@ use chisme_proto::Kind;
 use crate::{Secrets, any_member, name, name_hash, pick, session};
 
 const GOLDEN_FILES: [&str; 4] = [
-    include_str!("../../../crates/chisme-proto/src/wire/golden.txt"),
-    include_str!("../../../crates/chisme-proto/src/wire/golden_messages.txt"),
-    include_str!("../../../crates/chisme-proto/src/wire/golden_records.txt"),
-    include_str!("../../../crates/chisme-proto/src/wire/golden_sync.txt"),
+    include_str!("../../../crates/chisme-proto/src/wire/tests/golden.txt"),
+    include_str!("../../../crates/chisme-proto/src/wire/tests/golden_messages.txt"),
+    include_str!("../../../crates/chisme-proto/src/wire/tests/golden_records.txt"),
+    include_str!("../../../crates/chisme-proto/src/wire/tests/golden_sync.txt"),
 ];
 
 // Values in the golden vectors that a node accepts only if they match its own state.

@@ -2,19 +2,18 @@
 
 mod command;
 mod event;
-mod result;
+mod reports;
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::members::Index;
-use crate::numbered;
+use crate::membership::Index;
 use crate::wire::ProbeNumber;
-use crate::{Instant, KeyId, PublishError, Received, RecordError, StretchedCookie};
+use crate::{Instant, KeyId, PublishError, Received, RecordError, StretchedCookie, numbered};
 
 pub use command::{Command, Contact, KeyChange, Sibling};
 pub use event::{Event, MemberView, NodeStatus, Reach};
-pub use result::{ContactReport, ContactResult, KeyReport, MemberKeys, Refusal};
+pub use reports::{ContactReport, ContactResult, KeyReport, MemberKeys, Refusal};
 
 /// An input of a node: see [`Node::handle_input`](crate::Node::handle_input).
 #[derive(Debug)]

@@ -7,10 +7,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::{Join, Why};
-use crate::context::{Context, Peer};
+use crate::context::{Context, Peer, Timer};
 use crate::limit::Rate;
-use crate::members::Entry;
-use crate::timers::Timer;
+use crate::membership::Entry;
 use crate::wire::{HelloAck, Nonce};
 
 /// How many Hellos of newcomers a node answers without a referral.

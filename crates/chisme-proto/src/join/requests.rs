@@ -7,10 +7,9 @@ use std::time::Duration;
 use rand::RngExt;
 
 use super::{Attempt, Join, Why};
-use crate::context::{Context, Peer};
-use crate::identity::{NameHash, canonical, is_usable};
-use crate::members::Id;
-use crate::timers::Timer;
+use crate::context::{Context, Peer, Timer};
+use crate::membership::Id;
+use crate::types::{NameHash, canonical, is_usable};
 use crate::wire::{Body, HelloAck, Nonce, Token};
 use crate::{
     Contact, ContactReport, ContactResult, Instant, MAX_CONTACTS, NodeName, Output, RequestId,

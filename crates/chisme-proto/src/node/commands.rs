@@ -1,15 +1,11 @@
 //! What the embedder wants: [`Command`].
 
 use super::{Node, Phase};
-use crate::context::Spread;
-use crate::identity::NameHash;
-use crate::members::Churn;
-use crate::members::{Evidence, Status};
-use crate::timers::Timer;
+use crate::context::{Spread, Timer};
+use crate::membership::{Churn, admission};
+use crate::types::{Evidence, NameHash, Status};
 use crate::wire::Update;
-use crate::{
-    Command, Event, Identity, MemberState, NodeName, Output, RecordEdit, RequestId, filter,
-};
+use crate::{Command, Event, Identity, MemberState, NodeName, Output, RecordEdit, RequestId};
 
 impl Node {
     pub(super) fn handle_command(&mut self, command: Command) {
@@ -104,7 +100,7 @@ impl Node {
         {
             return false;
         }
-        let judgement = self.run(|_, cx| filter::judge(update, cx));
+        let judgement = self.run(|_, cx| admission::judge(update, cx));
         self.admit_or_ask(update, judgement)
     }
 }

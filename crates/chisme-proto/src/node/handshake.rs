@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use super::{Components, Node, Phase};
 use crate::context::{Carrier, Context, Newcomer, Peer};
 use crate::join::NextStep;
-use crate::members::Id;
+use crate::membership::Id;
 use crate::wire::{Body, Hello, HelloAck, RefusalBody, Welcome};
 
 impl Node {

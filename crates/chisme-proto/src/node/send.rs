@@ -4,9 +4,8 @@ use std::net::SocketAddr;
 
 use super::Node;
 use crate::context::{Carrier, FirstPing};
-use crate::members::Id;
-use crate::message::MessageBody;
-use crate::wire::Body;
+use crate::membership::Id;
+use crate::wire::{Body, MessageBody};
 use crate::{Event, Output, Question, Session};
 
 /// The limit of datagrams that wait for the driver. Others are dropped and counted.

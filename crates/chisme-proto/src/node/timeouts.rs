@@ -1,12 +1,11 @@
 //! Timers: each wakes the component that has set it.
 
 use super::{Components, Node, Phase};
-use crate::context::Context;
-use crate::join::NameGoesTo;
-use crate::members::Status;
-use crate::swim::ProbePeriod;
-use crate::timers::{LONG_STOP, Timer};
-use crate::{MemberState, Output, missing};
+use crate::context::{Context, LONG_STOP, Timer};
+use crate::detector::swim::ProbePeriod;
+use crate::join::{NameGoesTo, reconnect};
+use crate::types::Status;
+use crate::{MemberState, Output};
 
 impl Node {
     /// If the first timer is very late, this process was stopped. Timers and suspicions move by as
@@ -53,7 +52,7 @@ impl Node {
             Timer::Gossip => self.run(Components::gossip),
             Timer::Forward => self.run(Components::forward),
             Timer::Missing => {
-                self.run(|_, cx| missing::due(cx));
+                self.run(|_, cx| reconnect::due(cx));
                 self.forget_old_tombstones();
             }
             Timer::Sync => {

@@ -4,14 +4,13 @@
 
 use super::Node;
 use crate::context::{Peer, Spread};
-use crate::detector::Reached;
-use crate::filter::Judgement;
-use crate::members::{Entry, Evidence, Id};
-use crate::message::MessageBody;
-use crate::record::RecordBody;
-use crate::swim::Written;
-use crate::wire::{Body, Message, Packet, SyncBody, SyncPage, Update};
-use crate::{MemberState, Rejection, filter};
+use crate::detector::swim::Written;
+use crate::detector::verifier::Reached;
+use crate::membership::admission::{self, Judgement};
+use crate::membership::{Entry, Id};
+use crate::types::Evidence;
+use crate::wire::{Body, Message, MessageBody, Packet, RecordBody, SyncBody, SyncPage, Update};
+use crate::{MemberState, Rejection};
 
 impl Node {
     /// A SWIM datagram: first its sender, then its updates through the filter, then its message.
@@ -97,7 +96,7 @@ impl Node {
         }
         let endpoints = self.run(|_, cx| cx.restrict(update.endpoints));
         let update = &Update { endpoints, ..update.clone() };
-        let judgement = self.run(|_, cx| filter::judge_update(update, by, cx));
+        let judgement = self.run(|_, cx| admission::judge_update(update, by, cx));
         if !self.admit_or_ask(update, judgement) {
             return;
         }
@@ -132,7 +131,7 @@ impl Node {
 
     /// Applies the update about a newer session of a name, whose holder does not answer any more.
     pub(super) fn take_report(&mut self, update: &Update) {
-        let judgement = self.run(|_, cx| filter::judge_unproved(update, cx));
+        let judgement = self.run(|_, cx| admission::judge_unproved(update, cx));
         if self.admit_or_ask(update, judgement) {
             self.take_update(update, Spread::Yes);
         }

@@ -5,35 +5,35 @@
 
 mod bodies;
 pub(crate) mod codec;
+pub(crate) mod envelope;
+mod shared_records;
 #[cfg(test)]
-mod fuzz;
-#[cfg(test)]
-mod fuzz_sync;
-#[cfg(test)]
-pub(crate) mod golden;
-#[cfg(test)]
-mod golden_messages;
-#[cfg(test)]
-mod golden_records;
-#[cfg(test)]
-mod golden_sync;
+pub(crate) mod tests;
 
 use std::borrow::Cow;
 
 use bincode::config::{Configuration, Limit, LittleEndian, Varint};
 
-use crate::envelope::{self, MAX_DATAGRAM};
-use crate::message::MessageBody;
-use crate::record::RecordBody;
 use crate::{KeyId, MAX_RECORD_BYTES, numbered};
 use codec::{BorrowDecode, Encode, Value};
+use envelope::MAX_DATAGRAM;
 
+pub(crate) use crate::types::{
+    LatestRow, MessageBody, MissingRange, Origin, Sent, StreamPage, StreamRow,
+};
 pub use bodies::SwimMessage;
+#[cfg(test)]
+pub(crate) use bodies::record::{FRAGMENT_BYTES, record_from_bytes};
+pub(crate) use bodies::record::{
+    Published, RecordBody, RecordKey, RecordPart, RecordQuestion, RecordRow, Stamp, fragment_range,
+    fragments, record_to_bytes,
+};
 pub(crate) use bodies::{
     Challenge, Echo, EchoReply, Hello, HelloAck, Introduction, KeyOrder, KeysBody, Message, Nonce,
     Notice, Packet, PacketWriter, PeerRef, ProbeNumber, Proof, RefusalBody, SHORTEST_UPDATE,
     Sender, SyncBody, SyncPage, SyncRow, Token, Update, Welcome,
 };
+pub use shared_records::SharedRecords;
 
 numbered! {
     /// The kind of a datagram: its second byte. The formats of Hello to Refused never change.
@@ -97,7 +97,7 @@ mod tag {
 pub(crate) const SECTION_HEADER_LEN: usize = 3;
 
 /// Room beside a SWIM packet: for its header, a digest in a section of its own, and the tag.
-const BESIDE_PACKET: usize = 2 * SECTION_HEADER_LEN + 9 + crate::keyring::TAG_LEN;
+const BESIDE_PACKET: usize = 2 * SECTION_HEADER_LEN + 9 + crate::crypto::TAG_LEN;
 
 /// The content of a datagram besides its sender.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -226,7 +226,7 @@ fn attach(tag: u8, content: &impl Encode, datagram: &mut Vec<u8>) {
 
 /// Appends a section that nobody reads, so that the datagram, tag included, has at least `total` bytes.
 pub(crate) fn pad_to(total: usize, datagram: &mut Vec<u8>) {
-    let end = total - crate::keyring::TAG_LEN;
+    let end = total - crate::crypto::TAG_LEN;
     if datagram.len() < end {
         section(tag::PADDING, datagram, |out| out.resize(end.max(out.len()), 0));
     }

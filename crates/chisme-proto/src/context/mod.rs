@@ -1,0 +1,251 @@
+//! What a component sees, and what it can ask for.
+//!
+//! A component owns its state, reads the rest here, and never calls another component. If only one of its callers needs a
+//! result, the method returns it, and `Node` goes on from there. What several components ask for is an [`Action`]. `Node`
+//! carries the actions out in their order after the component has returned. Until then, `members` and `me` stay as they were.
+
+mod timers;
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use rand::RngExt;
+use rand::rngs::ChaCha8Rng;
+
+use crate::membership::{Entry, Id, Me, Members};
+use crate::types::{Digest, Digests, LAST_INCARNATION, NameHash, Status, is_allowed};
+use crate::wire::{Body, ProbeNumber, Proof, Sender};
+use crate::{
+    Config, Counters, Endpoints, Event, LifelineId, MemberState, Output, Question, Session,
+    StopReason,
+};
+
+pub use timers::Instant;
+pub(crate) use timers::{LONG_STOP, Timer, Timers};
+
+/// A session this far ahead comes from a broken clock.
+const TEN_YEARS_MILLIS: u64 = 10 * 365 * 24 * 3600 * 1000;
+
+/// The first of January 2025. An earlier clock was never set.
+const YEAR_2025_MILLIS: u64 = 1_735_689_600_000;
+
+/// The sender of an authentic datagram, and the source address.
+#[derive(Clone, Debug)]
+pub(crate) struct Peer {
+    pub(crate) from: SocketAddr,
+    pub(crate) hash: NameHash,
+    pub(crate) session: Session,
+    pub(crate) sender: Sender,
+    /// Whether the datagram answers one that this node has just sent. Then its sender receives at its address, and the
+    /// datagram is new.
+    pub(crate) is_proved: bool,
+}
+
+impl Peer {
+    /// Returns the status that the sender has as it sends.
+    pub(crate) fn status(&self) -> Status {
+        Status::new(MemberState::Alive, self.sender.incarnation.min(LAST_INCARNATION))
+    }
+
+    /// Returns the endpoints that the sender advertises, or else its source address.
+    pub(crate) fn endpoints(&self) -> Endpoints {
+        if self.sender.endpoints.is_empty() {
+            Endpoints::one(self.from)
+        } else {
+            self.sender.endpoints
+        }
+    }
+}
+
+/// A process that has echoed a challenge, and wants to be a member.
+#[derive(Debug)]
+pub(crate) struct Newcomer {
+    pub(crate) peer: Peer,
+    pub(crate) proof: Proof,
+}
+
+/// An action that several components ask for.
+#[derive(Debug)]
+pub(crate) enum Action {
+    /// Send a body to a process.
+    Send { to: SocketAddr, session: Session, body: Body<'static>, by: Carrier },
+    /// Send a body to a member on its path. If the path is unknown, the datagram waits for it. The question names the
+    /// datagram, if the host of the member may refuse it.
+    SendTo { to: Id, body: Body<'static>, question: Option<Question> },
+    /// Change the status of a member, and spread the change.
+    Apply(Id, Status),
+    /// Tell a member that it is down here, or has left, within a limit for each member. It refutes that.
+    TellDown(Id),
+    /// Tell a process that its session is not the newest of its name.
+    TellOutdated(Box<Peer>),
+    /// Ask a member at all its addresses, because it does not answer on its path or has none yet.
+    FindPath(Id),
+    /// Dial addresses to compare views. With a member, its limit for unrequested datagrams applies.
+    Dial { addrs: Vec<SocketAddr>, member: Option<Id> },
+    /// Stop the node.
+    Stop(StopReason),
+    /// Hand something to the driver.
+    Output(Output),
+}
+
+/// The way on which a body travels to a process.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Carrier {
+    /// A datagram from the socket of this node.
+    Datagram,
+    /// A datagram from a new socket. Behind a virtual address, it may lead to another host.
+    NewSocket,
+    /// A new TCP connection, which stays open as a lifeline.
+    Lifeline(LifelineId),
+}
+
+/// Whether this node tells others of a change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Spread {
+    Yes,
+    No,
+}
+
+/// The members that this node tells of a change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Audience {
+    Nobody,
+    /// This node forwards the update once to each neighbour.
+    Neighbours,
+    /// The update waits in foca's queue, and travels with probes and gossip.
+    RandomMembers,
+    Both,
+}
+
+/// The data and services that a component may use while it handles one input.
+pub(crate) struct Context<'a> {
+    pub(crate) now: Instant,
+    pub(crate) config: &'a Config,
+    pub(crate) me: &'a Me,
+    pub(crate) members: &'a Members,
+    pub(crate) rng: &'a mut ChaCha8Rng,
+    pub(crate) timers: &'a mut Timers,
+    pub(crate) counters: &'a mut Counters,
+    pub(crate) actions: &'a mut Vec<Action>,
+}
+
+/// The first Ping of a probe.
+#[derive(Debug)]
+pub(crate) struct FirstPing {
+    pub(crate) to: Id,
+    pub(crate) number: ProbeNumber,
+    pub(crate) packet: Vec<u8>,
+    /// Whether foca has chosen the member, and waits for its answer. Otherwise only `detector` does.
+    pub(crate) is_by_foca: bool,
+}
+
+impl<'a> Context<'a> {
+    pub(crate) fn act(&mut self, action: Action) {
+        self.actions.push(action);
+    }
+
+    pub(crate) fn send(&mut self, to: SocketAddr, session: Session, body: Body<'static>) {
+        self.act(Action::Send { to, session, body, by: Carrier::Datagram });
+    }
+
+    pub(crate) fn send_to(&mut self, to: Id, body: Body<'static>) {
+        self.act(Action::SendTo { to, body, question: None });
+    }
+
+    /// Dials the sender of a datagram, to compare views. The source address of its datagram does not count: an attacker
+    /// that redirects a datagram must not make this node send to a stranger.
+    pub(crate) fn dial_back(&mut self, peer: &Peer) {
+        let Some(entry) = self.members.find(peer.hash) else { return };
+        let mut addrs = self.where_to_dial(entry);
+        for addr in self.me.candidates(&peer.sender.endpoints) {
+            if !addrs.contains(&addr) {
+                addrs.push(addr);
+            }
+        }
+        self.act(Action::Dial { addrs, member: Some(entry.id()) });
+    }
+
+    /// Returns the addresses at which to dial a member: where it has answered, and those that it names.
+    pub(crate) fn where_to_dial(&self, entry: &Entry) -> Vec<SocketAddr> {
+        let mut addrs = self.me.candidates(&entry.endpoints());
+        if let Some(path) = entry.path() {
+            addrs.retain(|addr| *addr != path);
+            addrs.insert(0, path);
+        }
+        addrs
+    }
+
+    pub(crate) fn output(&mut self, output: Output) {
+        self.act(Action::Output(output));
+    }
+
+    pub(crate) fn event(&mut self, event: Event) {
+        self.output(Output::Event(event));
+    }
+
+    /// Returns whether the settings allow another node to have this address.
+    pub(crate) fn allows(&self, addr: SocketAddr) -> bool {
+        is_allowed(addr.ip(), &self.config.allowed)
+    }
+
+    /// Returns those endpoints of another node that are allowed.
+    pub(crate) fn restrict(&self, endpoints: Endpoints) -> Endpoints {
+        if self.config.allowed.is_empty() && endpoints.more[0].is_none() {
+            return endpoints;
+        }
+        let mut allowed = Endpoints::default();
+        for first in endpoints.iter() {
+            if self.allows(first) {
+                allowed.set(first);
+            }
+        }
+        for addr in endpoints.all() {
+            if !self.allows(addr) {
+                continue;
+            }
+            if allowed.is_empty() {
+                allowed.set(addr);
+            } else {
+                allowed.add_last(addr);
+            }
+        }
+        allowed
+    }
+
+    /// Returns whether many members join or leave at present.
+    pub(crate) fn has_high_churn(&self) -> bool {
+        self.members.churn.is_high(self.now)
+    }
+
+    /// Returns a duration spread evenly by a quarter either way.
+    pub(crate) fn jittered(&mut self, around: Duration) -> Duration {
+        around.saturating_mul(self.rng.random_range(75..=125)) / 100
+    }
+
+    /// Returns the member that has sent a datagram, if it is up in that session.
+    pub(crate) fn sender(&self, peer: &Peer) -> Option<&'a Entry> {
+        let entry = self.members.in_session(peer.hash, peer.session)?;
+        if entry.is_up() { Some(entry) } else { None }
+    }
+
+    /// Returns the digest of all members that this node knows, itself included.
+    pub(crate) const fn digest_with_me(&self) -> Digest {
+        let mut digest = self.members.digests_of_others().all;
+        digest.add(self.me.hash, self.me.session, self.me.record_version);
+        digest
+    }
+
+    /// Returns the digests of all buckets, this node included.
+    pub(crate) fn digests_with_me(&self) -> Digests {
+        let mut digests = self.members.digests_of_others().clone();
+        digests.add(self.me.hash, self.me.session, self.me.record_version);
+        digests
+    }
+
+    /// Returns whether a session is more than ten years ahead of this node's clock. If all clocks were wrong at the
+    /// start and are corrected later, the members must not lose each other.
+    pub(crate) fn is_too_far(&self, session: Session) -> bool {
+        let today = self.me.clock.unix_millis(self.now).max(self.me.clock.started);
+        session.unix_millis() > today.max(YEAR_2025_MILLIS).saturating_add(TEN_YEARS_MILLIS)
+    }
+}

@@ -1,0 +1,250 @@
+//! Time as the state machine sees it, and the timers of a node.
+
+use std::ops::{Add, Sub};
+use std::time::Duration;
+
+use crate::RequestId;
+use crate::membership::Index;
+use crate::types::NameHash;
+use crate::wire::Nonce;
+
+/// A moment, in nanoseconds since a start that the driver chose.
+///
+/// It must never go back. It says nothing about the time of day.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Instant(u64);
+
+impl Instant {
+    /// Returns the moment `nanos` nanoseconds after the driver's start.
+    pub const fn from_nanos(nanos: u64) -> Self {
+        Self(nanos)
+    }
+
+    /// Returns the nanoseconds since the driver's start.
+    pub const fn as_nanos(self) -> u64 {
+        self.0
+    }
+
+    /// Returns the time from `earlier` to `self`, or zero if `earlier` is later.
+    pub const fn saturating_since(self, earlier: Self) -> Duration {
+        Duration::from_nanos(self.0.saturating_sub(earlier.0))
+    }
+}
+
+impl Add<Duration> for Instant {
+    type Output = Self;
+
+    fn add(self, duration: Duration) -> Self {
+        let nanos = u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
+        Self(self.0.saturating_add(nanos))
+    }
+}
+
+impl Sub for Instant {
+    type Output = Duration;
+
+    fn sub(self, earlier: Self) -> Duration {
+        self.saturating_since(earlier)
+    }
+}
+
+/// A timeout that comes later than this means that the process was stopped, not busy.
+const STALL: Duration = Duration::from_millis(500);
+
+/// After a shorter stop, this node still spreads news in time. Otherwise a process that waits a second for a processor, again and
+/// again, would hardly ever do that: members would stay suspect because their refutations do not spread.
+pub(crate) const LONG_STOP: Duration = Duration::from_secs(3);
+
+/// The reason for a timer. Each has one timer: if it is set again, the earlier moment is void.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Timer {
+    /// The next probe begins.
+    Probe,
+    /// Relays are asked if the present probe of foca has no answer.
+    Relays,
+    /// Waiting updates are sent.
+    Gossip,
+    /// News are forwarded to the neighbours of this node.
+    Forward,
+    /// A member that has not answered is asked again.
+    Detector,
+    /// The seeds are looked up.
+    Seeds,
+    /// A member that is missing is dialled.
+    Missing,
+    /// This node compares what it knows with a random member.
+    Sync,
+    /// A member that has reached its limit gets further pages.
+    Pages(Index),
+    /// Records are sent or asked for.
+    Records,
+    /// Messages are forwarded or asked for.
+    Messages,
+    /// This node tells others the last numbers of messages.
+    MessageNumbers,
+    /// Members that may not exist are asked.
+    Invented,
+    /// An address is dialled again.
+    Dial(Nonce),
+    /// The holder of a disputed name is asked again.
+    Conflict(NameHash),
+    /// A `ping` of the embedder is repeated.
+    Ping(RequestId),
+    /// The lifelines move to the members that are next now.
+    Lifelines,
+    /// The members are told again that this node leaves.
+    Leave,
+    /// Members that have not reported their keys are asked again.
+    KeyChanges,
+    /// The members are asked whether they answer.
+    Contacts,
+    /// Users hear of the new path of a member.
+    Paths,
+}
+
+/// A timer that is set.
+#[derive(Clone, Copy, Debug)]
+struct SetTimer {
+    timer: Timer,
+    at: Instant,
+    /// How many timers were set before it. That decides between equal moments.
+    number: u64,
+}
+
+impl Timer {
+    /// Returns whether the timer only spreads what this node knows. The others may conclude something from silence.
+    const fn spreads_news(self) -> bool {
+        matches!(self, Self::Gossip | Self::Forward | Self::Sync)
+    }
+}
+
+/// A node at rest has a handful of timers, so a list is the fastest.
+#[derive(Debug, Default)]
+pub(crate) struct Timers {
+    set: Vec<SetTimer>,
+    /// How many timers were ever set.
+    count: u64,
+    /// When the last input came.
+    last_input: Instant,
+}
+
+impl Timers {
+    pub(crate) fn len(&self) -> usize {
+        self.set.len()
+    }
+
+    pub(crate) fn set(&mut self, timer: Timer, at: Instant) {
+        self.count += 1;
+        let new = SetTimer { timer, at, number: self.count };
+        match self.set.iter_mut().find(|known| known.timer == timer) {
+            Some(known) => *known = new,
+            None => self.set.push(new),
+        }
+    }
+
+    /// Sets a timer, unless it is set for an earlier moment.
+    pub(crate) fn set_earlier(&mut self, timer: Timer, at: Instant) {
+        if self.at(timer).is_none_or(|known| at < known) {
+            self.set(timer, at);
+        }
+    }
+
+    pub(crate) fn clear(&mut self, timer: Timer) {
+        self.set.retain(|known| known.timer != timer);
+    }
+
+    /// Returns when a timer is due, if it is set.
+    pub(crate) fn at(&self, timer: Timer) -> Option<Instant> {
+        self.set.iter().find(|known| known.timer == timer).map(|known| known.at)
+    }
+
+    pub(crate) fn next(&self) -> Option<Instant> {
+        self.set.iter().map(|known| known.at).min()
+    }
+
+    /// Takes the first timer that is due.
+    pub(crate) fn pop_due(&mut self, now: Instant) -> Option<Timer> {
+        let all = self.set.iter().enumerate();
+        let (place, first) = all.min_by_key(|(_, known)| (known.at, known.number))?;
+        if first.at > now {
+            return None;
+        }
+        Some(self.set.swap_remove(place).timer)
+    }
+
+    /// If this input comes much later than the first timer and the last input, moves the timers by as much. Those that only spread
+    /// news stay if the stop was shorter than [`LONG_STOP`].
+    pub(crate) fn shift_if_late(&mut self, now: Instant) -> Option<Duration> {
+        let last_input = std::mem::replace(&mut self.last_input, now);
+        let next = self.next()?;
+        if now.saturating_since(next.max(last_input)) <= STALL {
+            return None;
+        }
+        let late = now - next;
+        for timer in &mut self.set {
+            if late >= LONG_STOP || !timer.timer.spreads_news() {
+                timer.at = timer.at + late;
+            } else {
+                // The next stop must not count this one again.
+                timer.at = timer.at.max(now);
+            }
+        }
+        Some(late)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const fn at(ms: u64) -> Instant {
+        Instant::from_nanos(ms * 1_000_000)
+    }
+
+    #[test]
+    fn late_timeout_shifts_all_timers() {
+        let mut timers = Timers::default();
+        timers.set(Timer::Missing, at(1_000));
+        timers.set(Timer::Ping(RequestId(2)), at(1_500));
+        assert_eq!(timers.shift_if_late(at(1_500)), None);
+        assert_eq!(timers.shift_if_late(at(5_000)), Some(Duration::from_secs(4)));
+        assert!(matches!(timers.pop_due(at(5_000)), Some(Timer::Missing)));
+        assert!(timers.pop_due(at(5_499)).is_none());
+        assert!(matches!(timers.pop_due(at(5_500)), Some(Timer::Ping(RequestId(2)))));
+    }
+
+    #[test]
+    fn short_stops_do_not_delay_news() {
+        let mut timers = Timers::default();
+        timers.set(Timer::Detector, at(1_000));
+        timers.set(Timer::Gossip, at(1_200));
+        assert_eq!(timers.shift_if_late(at(2_000)), Some(Duration::from_secs(1)));
+        assert!(matches!(timers.pop_due(at(2_000)), Some(Timer::Detector)));
+        assert!(matches!(timers.pop_due(at(2_000)), Some(Timer::Gossip)));
+        timers.set(Timer::Detector, at(3_000));
+        timers.set(Timer::Gossip, at(3_200));
+        assert_eq!(timers.shift_if_late(at(6_000)), Some(Duration::from_secs(3)));
+        assert!(matches!(timers.pop_due(at(6_000)), Some(Timer::Detector)));
+        assert!(timers.pop_due(at(6_000)).is_none());
+    }
+
+    #[test]
+    fn equal_timers_fire_in_insertion_order() {
+        let mut timers = Timers::default();
+        timers.set(Timer::Sync, at(10));
+        timers.set(Timer::Ping(RequestId(1)), at(10));
+        timers.set(Timer::Gossip, at(10));
+        timers.set(Timer::Ping(RequestId(2)), at(10));
+        timers.set(Timer::Sync, at(10));
+        timers.set(Timer::Missing, at(5));
+        assert_eq!(timers.next(), Some(at(5)));
+        timers.clear(Timer::Missing);
+        assert_eq!(timers.next(), Some(at(10)));
+        assert!(timers.pop_due(at(9)).is_none());
+        assert!(matches!(timers.pop_due(at(10)), Some(Timer::Ping(_))));
+        assert!(matches!(timers.pop_due(at(10)), Some(Timer::Gossip)));
+        assert!(matches!(timers.pop_due(at(10)), Some(Timer::Ping(RequestId(2)))));
+        assert!(matches!(timers.pop_due(at(10)), Some(Timer::Sync)));
+        assert!(timers.pop_due(at(10)).is_none() && timers.next().is_none());
+    }
+}

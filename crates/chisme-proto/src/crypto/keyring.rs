@@ -1,0 +1,301 @@
+//! Secrets: from the cookie that people share to the keys that authenticate datagrams.
+//!
+//! A cookie is a human's secret, so it is stretched (PBKDF2) before anything is derived from it; a
+//! key of 32 random bytes, written as 64 hexadecimal digits, is taken as it is. HKDF then binds the
+//! key to the name of the cluster: another cluster is the same as another cookie.
+
+use super::{Key, KeyId, StretchedCookie};
+use crate::{ClusterName, Instant, numbered};
+
+/// The limit of keys that a ring accepts besides the one that seals.
+pub const MAX_ACCEPTED_KEYS: usize = 4;
+
+/// The same limit, with the keys of earlier rings.
+const MAX_KEPT_KEYS: usize = 2 * MAX_ACCEPTED_KEYS;
+
+/// The limit of revoked keys that a ring remembers.
+const MAX_REVOKED_KEYS: usize = 16;
+
+numbered! {
+    /// Whether a node encrypts its datagrams, and whether it requires other nodes to. All datagrams are authenticated.
+    ///
+    /// To change a running cluster without downtime, set every node to `On` before any node is set to `Required`.
+    /// The names in text are `false`, `true` and `required`.
+    #[derive(Default)]
+    pub enum Encryption {
+        /// Sends plain datagrams, and accepts both kinds.
+        #[default]
+        Off = 0 "false",
+        /// Sends encrypted datagrams, and accepts both kinds.
+        On = 1 "true",
+        /// Sends encrypted datagrams, and drops plain ones as [`Rejection::Unencrypted`](crate::Rejection::Unencrypted).
+        Required = 2 "required",
+    }
+}
+
+/// The keys of a node: one seals datagrams, all open them.
+#[derive(Clone, Debug)]
+pub struct KeyRing {
+    cluster: ClusterName,
+    primary: Key,
+    /// Keys that only open datagrams, newest first.
+    accepted: Vec<Key>,
+    /// Keys that stay closed whatever the next ring accepts, oldest first.
+    revoked: Vec<Key>,
+    encryption: Encryption,
+}
+
+/// A key of a node, as shown to people. It tells nothing about the cookie.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct KeyStatus {
+    /// Its id.
+    pub id: KeyId,
+    /// Whether this node seals datagrams with it. Every key in use opens them.
+    pub seals: bool,
+    /// Whether this node also encrypts the datagrams that it seals with it.
+    pub encrypts: bool,
+    /// When it last opened a datagram.
+    pub last_used: Option<Instant>,
+}
+
+impl KeyRing {
+    /// Returns a ring with one key, which is made of the cookie and the name of the cluster.
+    pub fn new(cookie: &StretchedCookie, cluster: &ClusterName) -> Self {
+        Self {
+            cluster: cluster.clone(),
+            primary: Key::derive(cookie, cluster),
+            accepted: Vec::new(),
+            revoked: Vec::new(),
+            encryption: Encryption::Off,
+        }
+    }
+
+    /// Returns a ring of the same cluster that has only the key of this cookie.
+    #[doc(hidden)]
+    pub fn replaced(&self, cookie: &StretchedCookie) -> Self {
+        Self::new(cookie, &self.cluster).encrypting(self.encryption)
+    }
+
+    /// Also opens datagrams that are sealed with the key of `cookie`, for example while that cookie is replaced.
+    pub fn accepting(mut self, cookie: &StretchedCookie) -> Self {
+        self.accept(cookie);
+        self
+    }
+
+    /// Sets whether datagrams are encrypted. Default: [`Encryption::Off`].
+    pub const fn encrypting(mut self, encryption: Encryption) -> Self {
+        self.encryption = encryption;
+        self
+    }
+
+    pub(crate) const fn set_encryption(&mut self, encryption: Encryption) {
+        self.encryption = encryption;
+    }
+
+    /// Returns the encryption setting.
+    pub const fn encryption(&self) -> Encryption {
+        self.encryption
+    }
+
+    /// Returns whether outgoing datagrams are encrypted.
+    pub(crate) fn encrypts(&self) -> bool {
+        self.encryption != Encryption::Off
+    }
+
+    /// Returns whether incoming datagrams must be encrypted.
+    pub(crate) fn requires_encryption(&self) -> bool {
+        self.encryption == Encryption::Required
+    }
+
+    /// Returns the id of the key that seals.
+    pub const fn id(&self) -> KeyId {
+        self.primary.id
+    }
+
+    /// Returns this ring with the encryption and all keys of the one `before` it: peers may use any of them until they
+    /// have been told of the new one. Only [`revoke`](Self::revoke) closes a key. Beyond [`MAX_KEPT_KEYS`] the
+    /// oldest keys go.
+    pub(crate) fn succeeding(mut self, before: Self) -> Self {
+        if before.find_revoked(self.primary.id).is_some() {
+            let revoked = self.primary.id;
+            let kept = before.primary.id;
+            tracing::error!(%revoked, %kept, "the cookie was revoked: the node keeps the one before");
+            self.primary = before.primary.clone();
+        }
+        self.encryption = before.encryption;
+        self.revoked = before.revoked;
+        for key in std::mem::take(&mut self.accepted) {
+            if self.find_revoked(key.id).is_some() {
+                tracing::warn!(key = %key.id, "a cookie that was revoked stays revoked until a restart");
+            } else if key.id != self.primary.id {
+                self.accepted.push(key);
+            }
+        }
+        for key in [before.primary].into_iter().chain(before.accepted) {
+            match self.find_mut(key.id) {
+                Some(known) => known.last_used = key.last_used,
+                None => self.accepted.push(key),
+            }
+        }
+        self.drop_oldest();
+        self
+    }
+
+    fn drop_oldest(&mut self) {
+        for key in self.accepted.iter().skip(MAX_KEPT_KEYS) {
+            tracing::warn!(key = %key.id, "too many cookies: the oldest is accepted no longer");
+        }
+        self.accepted.truncate(MAX_KEPT_KEYS);
+    }
+
+    /// Opens datagrams with the key of `cookie`, unless it was revoked. Returns its id.
+    pub(crate) fn accept(&mut self, cookie: &StretchedCookie) -> KeyId {
+        let key = Key::derive(cookie, &self.cluster);
+        let id = key.id;
+        if self.find(id).is_none() && self.find_revoked(id).is_none() {
+            self.accepted.insert(0, key);
+            self.drop_oldest();
+        }
+        id
+    }
+
+    /// Seals datagrams with an accepted key. Returns false if that is not new, or if the key is not accepted.
+    pub(crate) fn seal_with(&mut self, id: KeyId) -> bool {
+        let Some(key) = self.accepted.iter_mut().find(|key| key.id == id) else { return false };
+        std::mem::swap(key, &mut self.primary);
+        true
+    }
+
+    /// Closes a key that only opens datagrams.
+    pub(crate) fn revoke(&mut self, id: KeyId) {
+        if let Some(place) = self.accepted.iter().position(|key| key.id == id) {
+            tracing::info!(key = %id, "a member has revoked this key");
+            self.revoked.push(self.accepted.remove(place));
+            if self.revoked.len() > MAX_REVOKED_KEYS {
+                self.revoked.remove(0);
+            }
+        }
+    }
+
+    /// Closes all keys but the one that seals.
+    pub(crate) fn revoke_others(&mut self) {
+        let others: Vec<KeyId> = self.accepted.iter().map(|key| key.id).collect();
+        for id in others {
+            self.revoke(id);
+        }
+    }
+
+    /// Returns the key that has last opened a datagram, without the one that seals.
+    pub(crate) fn last_used_by_others(&self) -> Option<&Key> {
+        let used = self.accepted.iter().filter(|key| key.last_used.is_some());
+        used.max_by_key(|key| key.last_used)
+    }
+
+    /// Notes that the key with this id has opened a datagram.
+    pub(crate) fn note_use(&mut self, id: KeyId, now: Instant) {
+        if let Some(key) = self.find_mut(id) {
+            key.last_used = Some(now);
+        }
+    }
+
+    /// Returns the keys in use, the one that seals first.
+    pub(crate) fn status(&self) -> Vec<KeyStatus> {
+        let mut all = Vec::new();
+        for key in self.keys() {
+            let seals = key.id == self.primary.id;
+            let encrypts = seals && self.encrypts();
+            all.push(KeyStatus { id: key.id, seals, encrypts, last_used: key.last_used });
+        }
+        all
+    }
+
+    pub(crate) const fn primary(&self) -> &Key {
+        &self.primary
+    }
+
+    /// Returns the key with this id, which may be its id for encrypted datagrams.
+    pub(crate) fn find(&self, id: KeyId) -> Option<&Key> {
+        self.keys().find(|key| key.has_id(id))
+    }
+
+    /// Returns the ids of the keys that were revoked.
+    pub(crate) fn revoked(&self) -> Vec<KeyId> {
+        self.revoked.iter().map(|key| key.id).collect()
+    }
+
+    /// Returns the revoked key with this id.
+    pub(crate) fn find_revoked(&self, id: KeyId) -> Option<&Key> {
+        self.revoked.iter().find(|key| key.has_id(id))
+    }
+
+    fn find_mut(&mut self, id: KeyId) -> Option<&mut Key> {
+        std::iter::once(&mut self.primary).chain(&mut self.accepted).find(|key| key.id == id)
+    }
+
+    fn keys(&self) -> impl Iterator<Item = &Key> {
+        std::iter::once(&self.primary).chain(&self.accepted)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Cookie, ParseKeyIdError};
+
+    fn ring(cookie: &str, cluster: &str) -> KeyRing {
+        let stretched = StretchedCookie::stretch(&Cookie::new(cookie).expect("valid"));
+        KeyRing::new(&stretched, &ClusterName::parse(cluster).expect("valid"))
+    }
+
+    #[test]
+    fn cookie_and_cluster_name_determine_the_key() {
+        let ours = ring("malla_secret", "default");
+        assert_eq!(ours.primary().id, ring("malla_secret", "default").primary().id);
+        assert_ne!(ours.primary().id, ring("malla_secret", "other").primary().id);
+        assert_ne!(ours.primary().id, ring("malla_secret2", "default").primary().id);
+    }
+
+    #[test]
+    fn accepted_key_opens_but_does_not_seal() {
+        let old = StretchedCookie::stretch(&Cookie::new("old").expect("valid"));
+        let cluster = ClusterName::default();
+        let both = ring("new", "default").accepting(&old);
+        let old = KeyRing::new(&old, &cluster);
+        assert!(both.find(old.primary().id).is_some());
+        assert_ne!(both.primary().id, old.primary().id);
+    }
+
+    #[test]
+    fn earlier_keys_open_until_they_are_revoked() {
+        let [old, new, later] = ["old", "new", "later"]
+            .map(|cookie| StretchedCookie::stretch(&Cookie::new(cookie).expect("valid")));
+        let cluster = ClusterName::default();
+        let only = |cookie| KeyRing::new(cookie, &cluster);
+        let opens = |ring: &KeyRing, cookie| ring.find(only(cookie).id()).is_some();
+
+        let mut ring = only(&old).accepting(&new);
+        // The new cookie seals; then the configuration is read again, twice.
+        for next in [only(&new).accepting(&old), only(&new), only(&new)] {
+            ring = next.succeeding(ring);
+            assert!(opens(&ring, &old) && opens(&ring, &new), "{ring:?}");
+        }
+        ring.revoke(only(&new).id());
+        assert!(opens(&ring, &new), "the key that seals stays");
+        ring.revoke(only(&old).id());
+        assert!(!opens(&ring, &old));
+        let ring = only(&later).accepting(&old).succeeding(ring);
+        assert!(!opens(&ring, &old), "a configuration that still names it changes nothing");
+        let ring = only(&old).succeeding(ring);
+        assert!(!opens(&ring, &old), "neither does one that wants to seal with it");
+        assert_eq!(ring.id(), only(&later).id());
+    }
+
+    #[test]
+    fn key_id_reads_back() {
+        let id = ring("malla_secret", "default").id();
+        assert_eq!(id.to_string().parse(), Ok(id));
+        for wrong in ["", "8157f99", "8157f9988", "8157f99g", "+157f998"] {
+            assert_eq!(wrong.parse::<KeyId>(), Err(ParseKeyIdError), "{wrong}");
+        }
+    }
+}

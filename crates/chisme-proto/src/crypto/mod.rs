@@ -1,0 +1,10 @@
+//! Secrets and cryptography: from the shared cookie to the keys that authenticate and encrypt datagrams.
+
+mod cookie;
+mod key;
+mod keyring;
+
+pub use cookie::{Cookie, CookieError, StretchedCookie};
+pub(crate) use key::{Key, NONCE_LEN, TAG_LEN};
+pub use key::{KeyId, ParseKeyIdError};
+pub use keyring::{Encryption, KeyRing, KeyStatus, MAX_ACCEPTED_KEYS};

@@ -1,0 +1,184 @@
+//! How long an answer takes, from what was measured (RFC 6298).
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::membership::{Id, Index};
+use crate::{Instant, Session};
+
+/// No retransmission comes sooner than this: schedulers are not more exact.
+const SHORTEST: Duration = Duration::from_millis(30);
+
+/// The longest wait between two questions to a member that is not suspected yet, after the first wait.
+pub(super) const MAX_WAIT: Duration = Duration::from_millis(125);
+
+/// The smoothed round trip to the members that were probed, and how much it varies.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RoundTrips {
+    /// None before the first measurement.
+    smoothed: Option<Duration>,
+    variation: Duration,
+    longest: Duration,
+}
+
+impl RoundTrips {
+    /// Returns an estimate without measurements. No timeout will be longer than `longest`.
+    pub(crate) const fn new(longest: Duration) -> Self {
+        Self { smoothed: None, variation: Duration::ZERO, longest }
+    }
+
+    pub(crate) fn measured(&mut self, sample: Duration) {
+        let Some(smoothed) = self.smoothed else {
+            self.smoothed = Some(sample);
+            self.variation = sample / 2;
+            return;
+        };
+        // §2.3: beta is 1/4.
+        self.variation = self.variation - self.variation / 4 + smoothed.abs_diff(sample) / 4;
+        self.smoothed = Some(smooth(smoothed, sample));
+    }
+
+    /// Returns how long to wait for an answer before the probe is repeated: four variations above
+    /// the mean.
+    pub(crate) fn timeout(&self) -> Duration {
+        let Some(smoothed) = self.smoothed else { return self.longest / 4 };
+        (smoothed + self.variation * 4).max(SHORTEST).min(self.longest)
+    }
+
+    /// Returns how long to wait for an answer after so many questions: each time twice as long, up to [`MAX_WAIT`].
+    pub(crate) fn wait_after(&self, questions: u32) -> Duration {
+        let first = self.timeout();
+        if questions < 2 {
+            return first;
+        }
+        let doubled = first * 2_u32.pow(questions.min(5) - 1);
+        doubled.min(MAX_WAIT)
+    }
+}
+
+/// RFC 6298, §2.3: alpha is 1/8.
+fn smooth(known: Duration, sample: Duration) -> Duration {
+    const HALF: Duration = Duration::from_nanos(4);
+    (known * 7 + sample + HALF) / 8
+}
+
+/// The delays of the last three answers, in time or not. If two of them were late, this node probably reads late
+/// itself.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Lateness {
+    last: [Duration; 3],
+    measured_at: Instant,
+}
+
+impl Lateness {
+    /// From the first copy of a probe to its first answer.
+    pub(crate) fn measured(&mut self, round_trip: Duration, now: Instant) {
+        self.last = [self.last[1], self.last[2], round_trip];
+        self.measured_at = now;
+    }
+
+    pub(crate) fn usual(&self) -> Duration {
+        let mut last = self.last;
+        last.sort_unstable();
+        last[1]
+    }
+
+    /// Returns how late an answer to a question may come that was sent at `since`. A single late answer counts if it came after
+    /// that: perhaps this node has just begun to read late.
+    pub(crate) fn of_question(&self, since: Instant) -> Duration {
+        let usual = self.usual();
+        if self.measured_at < since { usual } else { usual.max(self.last[2]) }
+    }
+}
+
+/// The round trip to each member that was measured, smoothed as [`RoundTrips`] are.
+#[derive(Debug, Default)]
+pub(crate) struct PerMember {
+    measured: BTreeMap<Index, (Session, Duration)>,
+    /// The last measured member, until it is taken.
+    last: Option<Id>,
+}
+
+impl PerMember {
+    pub(crate) fn measured(&mut self, member: &Id, sample: Duration) {
+        let smoothed = self.of(member).map_or(sample, |known| smooth(known, sample));
+        self.measured.insert(member.index, (member.session, smoothed));
+        self.last = Some(*member);
+    }
+
+    /// Takes the member that was measured since the last call.
+    pub(crate) fn take_last(&mut self) -> Option<(Id, Duration)> {
+        let member = self.last.take()?;
+        Some((member, self.of(&member)?))
+    }
+
+    pub(crate) fn of(&self, member: &Id) -> Option<Duration> {
+        let (session, smoothed) = *self.measured.get(&member.index)?;
+        (session == member.session).then_some(smoothed)
+    }
+
+    pub(super) fn forget(&mut self, member: Index) {
+        self.measured.remove(&member);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const fn ms(n: u64) -> Duration {
+        Duration::from_millis(n)
+    }
+
+    #[test]
+    fn round_trips_are_kept_per_session() {
+        let mut members = PerMember::default();
+        let id =
+            |place, session| Id { session: Session::from_u64(session), index: Index::first(place) };
+        for place in 1..2_000 {
+            members.measured(&id(place, 7), ms(10 + u64::from(place)));
+        }
+        assert_eq!(members.of(&id(1_999, 7)), Some(ms(2_009)));
+        assert_eq!(members.of(&id(2_000, 7)), None, "never measured");
+        assert_eq!(members.of(&id(2, 8)), None, "another process by now");
+        for _ in 0..100 {
+            members.measured(&id(2, 7), ms(40));
+        }
+        assert!(members.of(&id(2, 7)).is_some_and(|rtt| ms(39) < rtt && rtt <= ms(40)));
+        members.measured(&id(2, 8), ms(3));
+        assert_eq!((members.of(&id(2, 8)), members.of(&id(2, 7))), (Some(ms(3)), None));
+    }
+
+    #[test]
+    fn two_of_three_late_answers_indicate_lateness() {
+        let mut lateness = Lateness::default();
+        for (round_trip, usual) in [(1, 0), (900, 1), (2, 2), (700, 700), (800, 700), (1, 700)] {
+            lateness.measured(ms(round_trip), Instant::default());
+            assert_eq!(lateness.usual(), ms(usual), "after {round_trip}");
+        }
+    }
+
+    #[test]
+    fn timeout_follows_round_trips_within_bounds() {
+        let mut round_trips = RoundTrips::new(ms(500));
+        assert_eq!(round_trips.timeout(), ms(125));
+        for _ in 0..50 {
+            round_trips.measured(ms(1));
+        }
+        assert_eq!(round_trips.timeout(), SHORTEST);
+        for _ in 0..50 {
+            round_trips.measured(ms(100));
+        }
+        let timeout = round_trips.timeout();
+        assert!((ms(99)..ms(120)).contains(&timeout), "{timeout:?}");
+        for n in 0..50 {
+            round_trips.measured(ms(40 + 160 * (n % 2)));
+        }
+        let timeout = round_trips.timeout();
+        assert!((ms(300)..ms(500)).contains(&timeout), "{timeout:?}");
+        for _ in 0..50 {
+            round_trips.measured(ms(3_000));
+        }
+        assert_eq!(round_trips.timeout(), ms(500));
+    }
+}

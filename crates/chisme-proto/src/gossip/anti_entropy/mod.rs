@@ -1,0 +1,324 @@
+//! Anti-entropy over members and their records: finds what gossip has missed.
+//!
+//! digest differs → digests of all buckets → pages of those that differ (see `pages`). The next round repairs what is
+//! lost on the way. PROTOCOL.md has the messages under "Gossip and anti-entropy".
+
+mod pages;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use rand::RngExt;
+
+use crate::context::{Context, Peer, Spread, Timer};
+use crate::limit::{Budget, Rate, TokenBucket};
+use crate::membership::{Entry, Id, Index, StatusChange};
+use crate::types::{Fineness, NameHash};
+use crate::wire::envelope::MAX_DATAGRAM;
+use crate::wire::{Body, SyncBody, SyncPage};
+use crate::{Instant, Usage};
+use pages::{MAX_POSTPONED, PageRequest, Postponed};
+
+/// How long a node waits between two rounds while they bring something; it doubles while they do not.
+const FIRST_ROUND: Duration = Duration::from_millis(200);
+const LAST_ROUND: Duration = Duration::from_secs(30);
+
+/// How long this node ignores different digests after a change: updates are on their
+/// way. Each comparison that finds nothing doubles this time.
+const SETTLED: Duration = Duration::from_secs(1);
+
+/// The wait after [`QUICK_ROUNDS`]. Unless churn slows this node down, a change of the view cuts longer waits short.
+const LONG_ROUND: Duration = Duration::from_secs(1);
+
+/// While churn slows this node down, the wait doubles, up to this time for each member. Many updates are on their way then, and each
+/// of them makes a bucket differ.
+const CHURN_ROUND_PER_MEMBER: Duration = Duration::from_millis(4);
+
+/// After this number of rounds in a row with a change, many members come or go, and gossip reports
+/// them. Then the node waits longer between two rounds.
+const QUICK_ROUNDS: u32 = 5;
+
+/// Comparisons begun because a digest differs.
+const COMPARISONS: Rate = Rate { per_second: 20, burst: 20 };
+
+/// Pages sent: to one address, and in all.
+const PAGES_TO_ONE: Rate = Rate { per_second: 200, burst: 100 };
+const PAGES: Rate = Rate { per_second: 1_000, burst: 500 };
+const MAX_PAGE_SOURCES: usize = 1_024;
+
+/// Changes learnt from pages that are spread as updates. A few may be new to others. A whole table is new to
+/// this node only.
+const SPREAD: Rate = Rate { per_second: 16, burst: 16 };
+
+/// If a page has more changes than this within so small a part of all name hashes, this node is getting a large table.
+const FEW_CHANGES: usize = 16;
+const SMALL_PART: u128 = u128::MAX / 4;
+
+/// After so many missed pages in a row, the node wants shorter datagrams.
+const MANY_MISSED: u32 = 4;
+
+/// How long a page may take, how long missed pages count, and how long a node uses shorter datagrams.
+const PAGE_PATIENCE: Duration = Duration::from_secs(1);
+const MISSED_LATELY: Duration = Duration::from_secs(10);
+const HEARD_LATELY: Duration = Duration::from_secs(2);
+const SHORT_FOR: Duration = Duration::from_secs(600);
+
+#[derive(Debug)]
+pub(crate) struct Sync {
+    wait: Duration,
+    /// Whether the view changed since the last round.
+    changed: bool,
+    /// How many rounds in a row it had changed before.
+    changed_rounds: u32,
+    /// Whether a page brought something since the last round: others are likely to differ.
+    differed: bool,
+    /// When a member or a record changed last.
+    changed_at: Instant,
+    /// When the digest of a Ping may lead to a comparison again, and the wait after that.
+    pause_ends: Instant,
+    pause: Duration,
+    comparisons: TokenBucket,
+    pages: Budget,
+    /// Members that wait for further pages.
+    postponed: BTreeMap<Index, Postponed>,
+    /// Limits the changes of pages that are spread as updates.
+    spread: TokenBucket,
+    /// When this node asked for a page that has not come yet.
+    page_expected_since: Option<Instant>,
+    /// The sender of the last page, and the name hash up to which it went.
+    last_page: Option<(Index, NameHash)>,
+    /// How many pages did not arrive, and since when.
+    missed: u32,
+    missed_since: Instant,
+    /// The length of the longest datagrams that seem to arrive. `Node` takes it over for all components.
+    pub(crate) longest: usize,
+    shortened_at: Instant,
+}
+
+impl Sync {
+    pub(crate) fn new(now: Instant) -> Self {
+        Self {
+            wait: FIRST_ROUND,
+            changed: false,
+            changed_rounds: 0,
+            differed: false,
+            changed_at: now,
+            pause_ends: now,
+            pause: SETTLED,
+            comparisons: TokenBucket::new(COMPARISONS, now),
+            pages: Budget::new(PAGES_TO_ONE, MAX_PAGE_SOURCES, PAGES, now),
+            postponed: BTreeMap::new(),
+            spread: TokenBucket::new(SPREAD, now),
+            page_expected_since: None,
+            last_page: None,
+            missed: 0,
+            missed_since: now,
+            longest: MAX_DATAGRAM,
+            shortened_at: now,
+        }
+    }
+
+    pub(crate) fn usage(&self) -> [Usage; 2] {
+        [
+            Usage::new("pages_postponed", self.postponed.len(), MAX_POSTPONED),
+            self.pages.usage("addresses_sent_pages"),
+        ]
+    }
+
+    pub(crate) fn on_change(&mut self, change: &StatusChange, cx: &mut Context<'_>) {
+        if change.changes_who_is_up {
+            self.view_changed(cx);
+        }
+    }
+
+    /// The set of members that are up has changed, or this node has another session. The node compares soon,
+    /// after a random wait.
+    pub(crate) fn view_changed(&mut self, cx: &mut Context<'_>) {
+        self.changed = true;
+        self.note_change(cx.now);
+        let is_at_rest = self.wait > LONG_ROUND && !cx.members.churn.slows_down(cx.now);
+        if is_at_rest || cx.members.up() == 1 {
+            self.wait = FIRST_ROUND;
+            let wait = FIRST_ROUND * cx.rng.random_range(50..=250) / 100;
+            cx.timers.set(Timer::Sync, cx.now + wait);
+        }
+    }
+
+    /// A member or a record has changed, and the change is on its way to all members.
+    pub(crate) const fn note_change(&mut self, now: Instant) {
+        self.changed_at = now;
+        self.pause = SETTLED;
+    }
+
+    /// The embedder gave the same members to all nodes, so a comparison can wait.
+    pub(crate) fn compare_at_leisure(&mut self, cx: &mut Context<'_>) {
+        self.wait = LAST_ROUND;
+        self.changed = false;
+        let wait = LAST_ROUND * cx.rng.random_range(1..=100) / 100;
+        cx.timers.set(Timer::Sync, cx.now + wait);
+    }
+
+    /// Compares with one random member.
+    pub(crate) fn due(&mut self, cx: &mut Context<'_>) {
+        let changed = std::mem::take(&mut self.changed);
+        let differed = std::mem::take(&mut self.differed);
+        self.changed_rounds = if changed { self.changed_rounds + 1 } else { 0 };
+        self.wait = match self.changed_rounds {
+            _ if cx.members.churn.slows_down(cx.now) => {
+                (self.wait * 2).clamp(LONG_ROUND, longest_in_churn(cx))
+            }
+            0 => (self.wait * 2).min(LAST_ROUND),
+            1..=QUICK_ROUNDS => FIRST_ROUND,
+            _ => LONG_ROUND,
+        };
+        // The first member that comes up sets the timer again.
+        let Some(to) = cx.members.random_reached(cx.rng).map(Entry::id) else { return };
+        self.lengthen(cx);
+        cx.counters.sync_rounds += 1;
+        if differed {
+            self.compare(to, cx);
+        } else {
+            let digest = cx.digest_with_me().to_u64();
+            cx.send_to(to, Body::Sync(SyncBody::Digest(digest)));
+        }
+        let at = cx.now + cx.jittered(self.wait);
+        cx.timers.set(Timer::Sync, at);
+    }
+
+    /// Compares the digest of a Ping with that of this node, and starts a comparison if they differ.
+    pub(crate) fn take_digest(&mut self, peer: &Peer, digest: u64, cx: &mut Context<'_>) {
+        if cx.now.saturating_since(self.changed_at) < SETTLED || cx.now < self.pause_ends {
+            return;
+        }
+        if digest == cx.digest_with_me().to_u64() {
+            return;
+        }
+        let Some(entry) = cx.sender(peer) else { return };
+        if self.may_compare(cx) {
+            self.expect_page(cx);
+            self.pause_ends = cx.now + cx.jittered(self.pause);
+            self.pause = (self.pause * 2).min(LAST_ROUND);
+            self.compare(entry.id(), cx);
+        }
+    }
+
+    /// Answers a member that compares. `Node` has applied the rows of a page before. `differed` says whether they
+    /// have changed what this node knows.
+    pub(crate) fn take(
+        &mut self,
+        body: SyncBody,
+        from: Id,
+        peer: &Peer,
+        differed: bool,
+        cx: &mut Context<'_>,
+    ) {
+        match body {
+            SyncBody::Digest(digest) => {
+                if digest != cx.digest_with_me().to_u64() && self.may_compare(cx) {
+                    self.expect_page(cx);
+                    self.compare(from, cx);
+                }
+            }
+            SyncBody::Buckets(theirs, longest) => {
+                let buckets = cx.digests_with_me().differences(&theirs);
+                if !buckets.is_empty() {
+                    let asked = PageRequest { to: from, addr: peer.from, buckets, longest };
+                    self.serve_pages(asked, None, cx);
+                }
+            }
+            SyncBody::Page(page) => self.answer_page(&page, from, peer.from, differed, cx),
+            SyncBody::Next { buckets, above, longest } => {
+                let asked = PageRequest { to: from, addr: peer.from, buckets, longest };
+                self.serve_pages(asked, Some(above), cx);
+            }
+        }
+    }
+
+    /// Decides whether this node spreads a change that it has learnt from a page with so many changes. If so, the change counts
+    /// towards [`SPREAD`].
+    pub(crate) fn spread_of_row(
+        &mut self,
+        page: &SyncPage,
+        changes: usize,
+        now: Instant,
+    ) -> Spread {
+        let part = page.up_to.distance_from(page.above.unwrap_or_default());
+        if page.complete && changes > FEW_CHANGES && part < SMALL_PART {
+            // This node does not know its real neighbours yet, and they know these members.
+            return Spread::No;
+        }
+        if self.spread.allow(now) { Spread::Yes } else { Spread::No }
+    }
+
+    /// A member is up again that was down here. It may know others of which this node does not know.
+    pub(crate) fn returned(&mut self, member: Id, cx: &mut Context<'_>) {
+        if self.may_compare(cx) {
+            self.compare(member, cx);
+        }
+    }
+
+    fn may_compare(&mut self, cx: &mut Context<'_>) -> bool {
+        let may = self.comparisons.allow(cx.now);
+        if !may {
+            cx.counters.sync_limited += 1;
+        }
+        may
+    }
+
+    /// Asks a member for all that it knows and this node does not.
+    pub(crate) fn compare(&mut self, to: Id, cx: &mut Context<'_>) {
+        cx.counters.sync_comparisons += 1;
+        let longest = u16::try_from(cx.me.longest).unwrap_or(u16::MAX);
+        let fineness = Fineness::for_members(cx.members.up());
+        let digests = cx.digests_with_me().shortened(fineness, cx.rng.random());
+        cx.send_to(to, Body::Sync(SyncBody::Buckets(Box::new(digests), longest)));
+    }
+
+    /// This node compares with a member that knows something else, so a page should come.
+    fn expect_page(&mut self, cx: &mut Context<'_>) {
+        if let Some(asked_at) = self.page_expected_since
+            && cx.now.saturating_since(asked_at) >= PAGE_PATIENCE
+        {
+            self.page_missed(cx);
+        }
+        self.page_expected_since.get_or_insert(cx.now);
+    }
+
+    /// A page has not arrived. If that happens again and again within seconds, and no long datagram arrives at all, the path
+    /// may lose them.
+    fn page_missed(&mut self, cx: &mut Context<'_>) {
+        self.page_expected_since = None;
+        let Some(shorter) = cx.me.shorter() else { return };
+        // Pages of several members may have mixed.
+        let hears_long = cx.now.saturating_since(cx.me.long_heard) < HEARD_LATELY;
+        let is_old = cx.now.saturating_since(self.missed_since) >= MISSED_LATELY;
+        if is_old || hears_long {
+            self.missed = 0;
+            self.missed_since = cx.now;
+        }
+        self.missed += 1;
+        if self.missed < MANY_MISSED {
+            return;
+        }
+        self.missed = 0;
+        self.shortened_at = cx.now;
+        tracing::warn!(
+            bytes = shorter,
+            "long datagrams do not arrive; this node uses shorter ones"
+        );
+        self.longest = shorter;
+    }
+
+    /// Tries long datagrams again after some minutes.
+    fn lengthen(&mut self, cx: &Context<'_>) {
+        if cx.now.saturating_since(self.shortened_at) >= SHORT_FOR {
+            self.longest = MAX_DATAGRAM;
+        }
+    }
+}
+
+/// Returns the longest wait between two rounds while churn slows this node down.
+fn longest_in_churn(cx: &Context<'_>) -> Duration {
+    let members = u32::try_from(cx.members.up()).unwrap_or(u32::MAX);
+    (CHURN_ROUND_PER_MEMBER * members).clamp(LONG_ROUND, LAST_ROUND)
+}

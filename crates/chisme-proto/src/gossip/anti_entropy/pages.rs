@@ -1,0 +1,308 @@
+//! Pages: what this node knows of some buckets, written down for another, and the answer to such a page.
+//!
+//! A page is complete for its range, so that its reader can tell what the writer lacks, and answers
+//! with that. A few pages are sent at once; then the writer waits to be asked for more.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use super::{PAGES_TO_ONE, Sync};
+use crate::MemberState;
+use crate::context::{Action, Context, Timer};
+use crate::membership::{Entry, Id, Index};
+use crate::types::{BucketSet, NameHash, Status};
+use crate::wire::envelope::MAX_BODY;
+use crate::wire::{Body, SHORTEST_UPDATE, SyncBody, SyncPage, SyncRow, encoded_len};
+
+/// No member can ask for shorter datagrams than that.
+const SHORTEST_PAGE: usize = 750;
+
+/// How many pages are sent before the receiver has to ask for more.
+const WINDOW: usize = 16;
+
+/// The limit of members in a page.
+const MOST_ROWS: usize = MAX_BODY / SHORTEST_UPDATE;
+
+/// The maximum length of a page without its buckets and rows: its kind, `above`, `up_to`, two flags and the number of rows, with
+/// a little to spare.
+const HEAD_BYTES: usize = 1 + 17 + 16 + 3 + 2 + 3;
+
+/// What a member asks for.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct PageRequest {
+    pub(super) to: Id,
+    pub(super) addr: SocketAddr,
+    pub(super) buckets: BucketSet,
+    /// The length of the longest datagram that it wants.
+    pub(super) longest: u16,
+}
+
+/// A request for further pages that has to wait.
+#[derive(Debug)]
+pub(super) struct Postponed {
+    asked: PageRequest,
+    above: NameHash,
+}
+
+/// The limit of members that wait for further pages. The others ask again in their next round.
+pub(super) const MAX_POSTPONED: usize = 64;
+
+/// In this time the limit of one address grows by a window.
+const SERVED_AGAIN: Duration =
+    Duration::from_millis(1_000 * WINDOW as u64 / PAGES_TO_ONE.per_second as u64);
+
+impl Sync {
+    /// Sends the members of `buckets` above a name hash, within the limits. If the peer has reached
+    /// its limit in the middle of an exchange, it gets the rest later.
+    pub(super) fn serve_pages(
+        &mut self,
+        asked: PageRequest,
+        mut above: Option<NameHash>,
+        cx: &mut Context<'_>,
+    ) {
+        let PageRequest { to, addr, buckets, longest } = asked;
+        let longest = usize::from(longest).clamp(SHORTEST_PAGE, cx.me.longest);
+        // Before any work is done for it.
+        if !self.pages.allow(addr, cx.now) {
+            cx.counters.sync_limited += 1;
+            if let Some(above) = above {
+                self.postpone(Postponed { asked, above }, cx);
+            }
+            return;
+        }
+        for n in 1..=WINDOW {
+            let mut rows = rows(buckets, above, NameHash::MAX, MOST_ROWS + 1, cx, |_| true);
+            let fit = how_many_fit(&rows, &buckets, longest, cx);
+            let is_last = fit == rows.len();
+            rows.truncate(fit);
+            let up_to = match rows.last() {
+                Some(row) if !is_last => row.update.hash(),
+                _ => NameHash::MAX,
+            };
+            let sends_another = n < WINDOW && !is_last && self.pages.allow(addr, cx.now);
+            let page = SyncPage {
+                buckets,
+                above,
+                up_to,
+                complete: true,
+                waits_for_request: !is_last && !sends_another,
+                rows,
+            };
+            send_page(to, page, cx);
+            if !sends_another {
+                return;
+            }
+            above = Some(up_to);
+        }
+    }
+
+    fn postpone(&mut self, postponed: Postponed, cx: &mut Context<'_>) {
+        let index = postponed.asked.to.index;
+        if self.postponed.len() < MAX_POSTPONED && !self.postponed.contains_key(&index) {
+            self.postponed.insert(index, postponed);
+            cx.timers.set(Timer::Pages(index), cx.now + SERVED_AGAIN);
+        }
+    }
+
+    /// Sends further pages to a member that had to wait.
+    pub(crate) fn pages_due(&mut self, index: Index, cx: &mut Context<'_>) {
+        let Some(Postponed { asked, above }) = self.postponed.remove(&index) else { return };
+        if cx.members.exactly(&asked.to).is_some_and(Entry::is_up) {
+            self.serve_pages(asked, Some(above), cx);
+        }
+    }
+
+    /// Answers a page after its rows have been applied.
+    pub(super) fn answer_page(
+        &mut self,
+        page: &SyncPage,
+        from: Id,
+        addr: SocketAddr,
+        differed: bool,
+        cx: &mut Context<'_>,
+    ) {
+        self.differed |= differed;
+        self.page_expected_since = None;
+        if page.complete {
+            self.check_order(page, from, cx);
+        }
+        let downs = contested(page, cx);
+        if !downs.is_empty() && self.pages.allow(addr, cx.now) {
+            send_rows(from, &downs, cx);
+        }
+        if page.complete {
+            let lacking = lacking(page, cx);
+            if !lacking.is_empty() && self.pages.allow(addr, cx.now) {
+                send_rows(from, &lacking, cx);
+            }
+        }
+        if page.waits_for_request {
+            let longest = u16::try_from(cx.me.longest).unwrap_or(u16::MAX);
+            let next = SyncBody::Next { buckets: page.buckets, above: page.up_to, longest };
+            cx.send_to(from, Body::Sync(next));
+        }
+    }
+
+    /// The pages of an answer follow each other. If there is a gap, one has not arrived.
+    fn check_order(&mut self, page: &SyncPage, from: Id, cx: &mut Context<'_>) {
+        let last = self.last_page.replace((from.index, page.up_to));
+        let Some(above) = page.above else { return };
+        if last != Some((from.index, above)) {
+            self.page_missed(cx);
+        }
+    }
+}
+
+/// Returns the members that are up on a page and down here. The writer of the page asks them, so they hear that they are down
+/// here, and refute it. If this node may have been cut off, it asks them itself.
+fn contested(page: &SyncPage, cx: &mut Context<'_>) -> Vec<SyncRow> {
+    let was_cut_off = cx.me.hearing.is_catching_up(&cx.config.detector, cx.now);
+    let mut downs = Vec::new();
+    for SyncRow { update, .. } in &page.rows {
+        let Some(entry) = cx.members.find(update.hash()) else { continue };
+        if entry.id().session != update.session {
+            continue;
+        }
+        if entry.state() != MemberState::Down || !update.status().is_up() {
+            continue;
+        }
+        if was_cut_off {
+            cx.act(Action::TellDown(entry.id()));
+        } else {
+            downs.extend(row(entry, entry.status));
+        }
+    }
+    downs
+}
+
+/// Sends rows in pages that are not complete, at most [`WINDOW`] of them. Together they count as one page towards the limits.
+fn send_rows(to: Id, rows: &[SyncRow], cx: &mut Context<'_>) {
+    let mut left = rows;
+    for _ in 0..WINDOW {
+        let (on_page, rest) =
+            left.split_at(how_many_fit(left, &BucketSet::default(), cx.me.longest, cx));
+        if on_page.is_empty() {
+            return;
+        }
+        let page = SyncPage { rows: on_page.to_vec(), ..SyncPage::default() };
+        send_page(to, page, cx);
+        left = rest;
+    }
+}
+
+fn send_page(to: Id, page: SyncPage, cx: &mut Context<'_>) {
+    cx.counters.sync_pages_sent += 1;
+    cx.send_to(to, Body::Sync(SyncBody::Page(page)));
+}
+
+/// Returns how many rows fit a datagram of this length. It is at least one: names can be long.
+fn how_many_fit(rows: &[SyncRow], buckets: &BucketSet, longest: usize, cx: &Context<'_>) -> usize {
+    let mut room = cx.me.room_in(longest) - HEAD_BYTES - encoded_len(buckets);
+    let mut count = 0;
+    for row in rows {
+        let len = encoded_len(row);
+        if len > room && count > 0 {
+            break;
+        }
+        room = room.saturating_sub(len);
+        count += 1;
+    }
+    count
+}
+
+/// Returns up to `most` members of these buckets in a range of name hashes, this node included, by name hash.
+fn rows(
+    buckets: BucketSet,
+    above: Option<NameHash>,
+    up_to: NameHash,
+    most: usize,
+    cx: &Context<'_>,
+    is_wanted: impl Fn(&SyncRow) -> bool,
+) -> Vec<SyncRow> {
+    let mut rows = Vec::new();
+    for entry in cx.members.within(buckets, above, up_to) {
+        if rows.len() == most {
+            break;
+        }
+        if let Some(row) = row_to_spread(entry)
+            && is_wanted(&row)
+        {
+            rows.push(row);
+        }
+    }
+    if let Some(own) = own_row(buckets, above, up_to, cx)
+        && is_wanted(&own)
+    {
+        let place = rows.partition_point(|row| row.update.hash() < cx.me.hash);
+        rows.insert(place, own);
+        rows.truncate(most);
+    }
+    rows
+}
+
+/// Returns the row of this node, if it is in the range.
+fn own_row(
+    buckets: BucketSet,
+    above: Option<NameHash>,
+    up_to: NameHash,
+    cx: &Context<'_>,
+) -> Option<SyncRow> {
+    let hash = cx.me.hash;
+    if !buckets.contains(hash.high()) || Some(hash) <= above || hash > up_to {
+        return None;
+    }
+    if !cx.me.endpoints.are_usable() {
+        return None;
+    }
+    let update = cx.me.update();
+    Some(SyncRow { update, version: cx.me.record_version, len: cx.me.record_len })
+}
+
+/// Returns the members in the range of a page that its writer lacks, or has older records of.
+fn lacking(page: &SyncPage, cx: &Context<'_>) -> Vec<SyncRow> {
+    let mut theirs = BTreeMap::new();
+    for row in &page.rows {
+        theirs.insert(row.update.hash(), row);
+    }
+    rows(page.buckets, page.above, page.up_to, WINDOW * MOST_ROWS, cx, |ours| {
+        match theirs.get(&ours.update.hash()) {
+            Some(theirs) => is_newer(ours, theirs),
+            None => true,
+        }
+    })
+}
+
+/// Returns whether one row of a member tells more than another one.
+fn is_newer(ours: &SyncRow, theirs: &SyncRow) -> bool {
+    if ours.update.session != theirs.update.session {
+        return ours.update.session > theirs.update.session;
+    }
+    let has_left = !ours.update.status().is_up() && theirs.update.status().is_up();
+    has_left || ours.version > theirs.version
+}
+
+/// Returns a member as pages tell it: alive or left. Suspicions are not for pages to spread. Nor is a Down, which
+/// may be the view of one side of a partition.
+fn row_to_spread(entry: &Entry) -> Option<SyncRow> {
+    match entry.state() {
+        MemberState::Down => None,
+        MemberState::Left => row(entry, entry.status),
+        MemberState::Alive | MemberState::Suspect => {
+            row(entry, Status::new(MemberState::Alive, entry.status.incarnation))
+        }
+    }
+}
+
+fn row(entry: &Entry, status: Status) -> Option<SyncRow> {
+    if !entry.endpoints().are_usable() {
+        return None;
+    }
+    let update = entry.update_with(status);
+    match &entry.record {
+        Some(known) if status.is_up() => {
+            Some(SyncRow { update, version: known.stamp.version, len: known.len() })
+        }
+        _ => Some(SyncRow { update, version: 0, len: 0 }),
+    }
+}

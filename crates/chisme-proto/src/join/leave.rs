@@ -1,0 +1,69 @@
+//! Leaves the cluster: the node tells some members, and stops once a few have acknowledged it.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use crate::context::{Action, Context, Timer};
+use crate::membership::Entry;
+use crate::types::NameHash;
+use crate::wire::Body;
+use crate::{Answering, Instant, Output, StopReason};
+
+/// How many members are told, and how many acknowledgements are enough.
+const TOLD: usize = 8;
+const ENOUGH: usize = 3;
+
+/// How often the others are told again, and when the node stops in any case.
+const PERIOD: Duration = Duration::from_millis(150);
+const GIVE_UP: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Default)]
+pub(crate) struct Leave {
+    acknowledged: BTreeSet<NameHash>,
+    since: Instant,
+}
+
+impl Leave {
+    pub(crate) fn start(&mut self, cx: &mut Context<'_>) {
+        // From now on this node does not hear what others say, so it must not judge them.
+        for timer in [Timer::Probe, Timer::Detector, Timer::Invented, Timer::Contacts] {
+            cx.timers.clear(timer);
+        }
+        // The others may choose a successor from now on.
+        cx.output(Output::Contacts(Answering::default()));
+        self.since = cx.now;
+        self.due(cx);
+    }
+
+    /// Tells members that have not acknowledged it.
+    pub(crate) fn due(&self, cx: &mut Context<'_>) {
+        if cx.now - self.since >= GIVE_UP {
+            return cx.act(Action::Stop(StopReason::Left));
+        }
+        // The members before this one keep lifelines to it. They must know before these end.
+        let up = cx.members.up_after(cx.me.hash).rev();
+        for entry in up.filter(|entry| !self.knows(entry)).take(TOLD) {
+            cx.send_to(entry.id(), Body::Leaving);
+        }
+        cx.timers.set(Timer::Leave, (cx.now + PERIOD).min(self.since + GIVE_UP));
+        self.stop_if_known(cx);
+    }
+
+    pub(crate) fn acknowledged(&mut self, by: NameHash, cx: &mut Context<'_>) {
+        self.acknowledged.insert(by);
+        self.stop_if_known(cx);
+    }
+
+    /// Stops if enough members know, or if nobody is left to be told. Those who leave too do not count.
+    pub(crate) fn stop_if_known(&self, cx: &mut Context<'_>) {
+        let told = cx.members.iter().filter(|entry| entry.is_up() && self.knows(entry)).count();
+        if told >= ENOUGH || told >= cx.members.up() {
+            cx.act(Action::Stop(StopReason::Left));
+        }
+    }
+
+    /// Returns whether a member has acknowledged that this node leaves.
+    fn knows(&self, entry: &Entry) -> bool {
+        self.acknowledged.contains(&entry.hash())
+    }
+}

@@ -1,0 +1,387 @@
+//! Name conflicts: two processes want one name. The present holder is asked whether it is still there. If this node
+//! is the holder, it asks the newer process.
+//!
+//! PROTOCOL.md lists the cases under "Name conflicts".
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use rand::RngExt;
+
+use super::Join;
+use crate::context::{Action, Context, Newcomer, Peer, Timer};
+use crate::limit::OncePer;
+use crate::membership::Entry;
+use crate::types::{NameHash, Status};
+use crate::wire::{Body, Notice, Token, Update};
+use crate::{Event, Instant, MemberState, NodeName, Refusal, Session, StopReason, Usage};
+
+/// The holder is asked three times, and has to answer within half a second.
+const QUESTIONS: u8 = 3;
+const QUESTION_PERIOD: Duration = Duration::from_millis(166);
+
+/// How long another process must answer under this node's own name before this node stops. A faulty
+/// member can make up such a process, but rarely for this time.
+const NAME_LOST_AFTER: Duration = Duration::from_secs(10);
+
+/// How many rounds of questions in a row may stay unanswered by a process that has answered before. One that never
+/// answers has a single round.
+const MAX_MISSED: u8 = 3;
+
+/// If another process claims the name of this node, how often the node tells others its address, and how long they distrust that
+/// address.
+const TELL_OTHERS: Duration = Duration::from_secs(1);
+const IMPOSTOR_FOR: Duration = Duration::from_secs(60);
+
+/// After this time it tells all members, up to this number.
+const TELL_ALL_AFTER: Duration = Duration::from_secs(3);
+const MAX_TOLD: usize = 1_024;
+
+/// How often a conflict about the same name is reported.
+const REPORT_PERIOD: Duration = Duration::from_secs(10);
+
+/// The limit of names that are in conflict at a time.
+const MAX_CONFLICTS: usize = 64;
+
+pub(super) struct Conflicts {
+    pub(super) open: BTreeMap<NameHash, Conflict>,
+    reported: OncePer<NameHash>,
+    /// When this node last told others who claims its name.
+    told_others: Instant,
+    /// Addresses that claim the names of several nodes, and when that was found out.
+    impostors: BTreeMap<SocketAddr, Instant>,
+}
+
+/// One name, and the process that is asked whether it is there.
+#[derive(Debug)]
+pub(super) struct Conflict {
+    name: NodeName,
+    process: Process,
+    token: Token,
+    questions: u8,
+    claimant: Claimant,
+}
+
+/// The process that is asked.
+#[derive(Debug)]
+struct Process {
+    session: Session,
+    /// Where it may be; there is at least one. The first one is told to others: the one from which it has answered, if it has.
+    addrs: Vec<SocketAddr>,
+}
+
+/// The other process that wants the name.
+#[derive(Debug)]
+enum Claimant {
+    /// A newcomer asks this node to let it in.
+    Newcomer(Box<Newcomer>),
+    /// Another member reports a newer session.
+    Report(Box<Update>),
+    /// This node itself. The process that is asked has a newer session.
+    ThisNode(Namesake),
+}
+
+/// Another process with the name of this node.
+#[derive(Clone, Copy, Debug, Default)]
+struct Namesake {
+    /// When it first answered.
+    answered_since: Option<Instant>,
+    /// How many rounds of questions in a row have had no answer.
+    missed: u8,
+}
+
+/// The process that gets a name. Another one had it, was asked, and does not answer.
+#[derive(Debug)]
+pub(crate) enum NameGoesTo {
+    Newcomer(Newcomer),
+    /// The process that another member has reported.
+    Reported(Update),
+    /// This node, which takes a session above the one of the silent process.
+    ThisNode {
+        above: Session,
+    },
+}
+
+impl Conflicts {
+    pub(super) const fn new() -> Self {
+        Self {
+            open: BTreeMap::new(),
+            reported: OncePer::new(REPORT_PERIOD, MAX_CONFLICTS),
+            told_others: Instant::from_nanos(0),
+            impostors: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn usage(&self) -> [Usage; 3] {
+        [
+            Usage::new("conflicts", self.open.len(), MAX_CONFLICTS),
+            self.reported.usage("conflicts_reported"),
+            Usage::new("impostors", self.impostors.len(), MAX_CONFLICTS),
+        ]
+    }
+
+    /// Returns whether a process has claimed the names of several nodes lately.
+    fn is_impostor(&self, process: &Process, now: Instant) -> bool {
+        for addr in &process.addrs {
+            if let Some(found_at) = self.impostors.get(addr)
+                && now.saturating_since(*found_at) < IMPOSTOR_FOR
+            {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Tells the user of a conflict, at most once in [`REPORT_PERIOD`] for each name.
+    pub(super) fn tell_user(
+        &mut self,
+        name: NodeName,
+        holder: SocketAddr,
+        claimant: SocketAddr,
+        cx: &mut Context<'_>,
+    ) {
+        if self.reported.allow(NameHash::of(&name), cx.now) {
+            let ours = name == cx.me.name;
+            cx.event(Event::NameConflict { name, holder, claimant, ours });
+        }
+    }
+
+    /// Tells the neighbours of this node from which address another process claims its name. If that has gone on since
+    /// [`TELL_ALL_AFTER`], tells all members.
+    fn tell_others(&mut self, addr: SocketAddr, since: Instant, cx: &mut Context<'_>) {
+        if cx.now.saturating_since(self.told_others) < TELL_OTHERS {
+            return;
+        }
+        self.told_others = cx.now;
+        let receivers = if cx.now.saturating_since(since) < TELL_ALL_AFTER {
+            cx.members.neighbours(cx.me.hash)
+        } else {
+            // If few names are claimed, their nodes are rarely neighbours.
+            let up = cx.members.iter().filter(|entry| entry.is_up());
+            up.take(MAX_TOLD).map(Entry::id).collect()
+        };
+        for to in receivers {
+            cx.send_to(to, Body::Notice(Notice::Rival { addr }));
+        }
+    }
+}
+
+impl Join {
+    /// A newcomer wants a name that is up. It gets the name if the holder does not answer.
+    pub(super) fn dispute_newcomer(&mut self, newcomer: Newcomer, cx: &mut Context<'_>) {
+        let name = newcomer.peer.sender.name.clone();
+        self.ask_holder(name, Claimant::Newcomer(Box::new(newcomer)), cx);
+    }
+
+    /// Others know a newer session of a name that this node holds up.
+    pub(crate) fn dispute_report(&mut self, update: &Update, cx: &mut Context<'_>) {
+        if let Some(conflict) = self.conflicts.open.get_mut(&update.hash())
+            && let Claimant::Report(known) = &mut conflict.claimant
+            && !update.status().is_up()
+        {
+            // The newer process has left or crashed before the conflict was settled.
+            **known = update.clone();
+            return;
+        }
+        let claimant = Claimant::Report(Box::new(update.clone()));
+        self.ask_holder(update.name.clone(), claimant, cx);
+    }
+
+    fn ask_holder(&mut self, name: NodeName, claimant: Claimant, cx: &mut Context<'_>) {
+        let Some(entry) = cx.members.find(NameHash::of(&name)) else { return };
+        // It may have moved a moment ago, so it is asked wherever it may be.
+        let process = Process { session: entry.id().session, addrs: cx.where_to_dial(entry) };
+        self.open_conflict(name, process, claimant, cx);
+    }
+
+    /// Another process tells this node something about the node's own name. Returns a newer session of it that is over. The
+    /// node takes one above that.
+    pub(crate) fn take_notice(
+        &mut self,
+        peer: &Peer,
+        notice: Notice,
+        cx: &mut Context<'_>,
+    ) -> Option<Session> {
+        match notice {
+            Notice::Superseded { session } => return Some(session),
+            Notice::Conflict { session, holder } => {
+                if session > cx.me.session {
+                    let process = Process { session, addrs: cx.restrict(holder).all().collect() };
+                    let claimant = Claimant::ThisNode(Namesake::default());
+                    self.open_conflict(cx.me.name.clone(), process, claimant, cx);
+                }
+            }
+            Notice::Rival { addr } => self.take_rival(peer, addr, cx),
+            Notice::Claimed { claimant } => {
+                let holder = cx.me.endpoints.of_family(claimant).unwrap_or(peer.from);
+                self.conflicts.tell_user(cx.me.name.clone(), holder, claimant, cx);
+            }
+        }
+        None
+    }
+
+    /// The name of another node is claimed from this address. One socket has one name, so if it also claims the name of this
+    /// node, its process is faulty.
+    fn take_rival(&mut self, peer: &Peer, addr: SocketAddr, cx: &Context<'_>) {
+        let Some(conflict) = self.conflicts.open.get(&cx.me.hash) else { return };
+        if peer.hash == cx.me.hash || !conflict.process.addrs.contains(&addr) {
+            return;
+        }
+        let impostors = &mut self.conflicts.impostors;
+        impostors.retain(|_, found_at| cx.now.saturating_since(*found_at) < IMPOSTOR_FOR);
+        if impostors.len() < MAX_CONFLICTS {
+            impostors.insert(addr, cx.now);
+        }
+    }
+
+    /// Asks a process whether it is there, unless there is a conflict about the name already.
+    fn open_conflict(
+        &mut self,
+        name: NodeName,
+        process: Process,
+        claimant: Claimant,
+        cx: &mut Context<'_>,
+    ) {
+        let hash = NameHash::of(&name);
+        let open = &mut self.conflicts.open;
+        if open.contains_key(&hash) || open.len() >= MAX_CONFLICTS {
+            return;
+        }
+        if process.addrs.is_empty() {
+            // Its silence would prove nothing.
+            return;
+        }
+        let token = Token(cx.rng.random());
+        open.insert(hash, Conflict { name, process, token, questions: 0, claimant });
+        self.ask(hash, cx);
+    }
+
+    fn ask(&mut self, hash: NameHash, cx: &mut Context<'_>) {
+        let Some(conflict) = self.conflicts.open.get_mut(&hash) else { return };
+        conflict.questions += 1;
+        for &addr in &conflict.process.addrs {
+            cx.send(addr, conflict.process.session, Body::Echo(conflict.token.into()));
+        }
+        cx.timers.set(Timer::Conflict(hash), cx.now + QUESTION_PERIOD);
+    }
+
+    /// Asks the process of a conflict again. If it has not answered any question, ends the conflict, and returns who gets the
+    /// name.
+    pub(crate) fn conflict_due(
+        &mut self,
+        hash: NameHash,
+        cx: &mut Context<'_>,
+    ) -> Option<NameGoesTo> {
+        if self.conflicts.open.get(&hash)?.questions < QUESTIONS {
+            self.ask(hash, cx);
+            return None;
+        }
+        let Conflict { name, process, claimant, .. } = self.conflicts.open.remove(&hash)?;
+        let winner = match claimant {
+            Claimant::ThisNode(namesake) => {
+                return self.namesake_is_silent(name, process, namesake, cx);
+            }
+            Claimant::Newcomer(newcomer) => NameGoesTo::Newcomer(*newcomer),
+            Claimant::Report(update) => NameGoesTo::Reported(*update),
+        };
+        // If the holder has another session by now, somebody else has settled the conflict.
+        let holder = cx.members.in_session(hash, process.session)?;
+        if holder.is_up() {
+            let down = Status::new(MemberState::Down, holder.status.incarnation);
+            cx.act(Action::Apply(holder.id(), down));
+        }
+        Some(winner)
+    }
+
+    /// A process has answered an Echo. If it is the process of a conflict, it keeps the name.
+    pub(super) fn holder_answered(&mut self, peer: &Peer, token: Token, cx: &mut Context<'_>) {
+        let Some(conflict) = self.conflicts.open.get(&peer.hash) else { return };
+        if conflict.token != token || conflict.process.session != peer.session {
+            return;
+        }
+        let Some(conflict) = self.conflicts.open.remove(&peer.hash) else { return };
+        let Conflict { name, mut process, claimant, .. } = conflict;
+        if let Some(place) = process.addrs.iter().position(|addr| *addr == peer.from) {
+            process.addrs.swap(0, place);
+        }
+        let Some(&holder) = process.addrs.first() else { return };
+        let is_settled = cx.members.in_session(peer.hash, process.session).is_none();
+        match claimant {
+            Claimant::ThisNode(namesake) => self.namesake_answered(name, process, namesake, cx),
+            // The holder has another session by now, so somebody else has settled the conflict.
+            _ if is_settled => {}
+            Claimant::Newcomer(newcomer) => {
+                let claimed = Notice::Claimed { claimant: newcomer.peer.from };
+                cx.send(holder, process.session, Body::Notice(claimed));
+                self.refuse(&newcomer, Refusal::NameConflict { name, holder }, cx);
+            }
+            Claimant::Report(update) => {
+                // The holder asks the other process, and gives way if that answers.
+                let conflict =
+                    Notice::Conflict { session: update.session, holder: update.endpoints };
+                cx.send(holder, process.session, Body::Notice(conflict));
+            }
+        }
+    }
+
+    /// Another process with this node's own name, and a newer session, has answered. If it goes on so, this node stops.
+    fn namesake_answered(
+        &mut self,
+        name: NodeName,
+        process: Process,
+        namesake: Namesake,
+        cx: &mut Context<'_>,
+    ) {
+        if self.conflicts.is_impostor(&process, cx.now) {
+            return;
+        }
+        let since = namesake.answered_since.unwrap_or(cx.now);
+        if cx.now - since >= NAME_LOST_AFTER {
+            return cx.act(Action::Stop(StopReason::NameConflict));
+        }
+        self.ask_namesake_again(name, process, since, 0, cx);
+    }
+
+    /// Another process with this node's own name, and a newer session, has not answered. If it never does, or not any more,
+    /// this node gets the name.
+    fn namesake_is_silent(
+        &mut self,
+        name: NodeName,
+        process: Process,
+        namesake: Namesake,
+        cx: &mut Context<'_>,
+    ) -> Option<NameGoesTo> {
+        if self.conflicts.is_impostor(&process, cx.now) {
+            return None;
+        }
+        let missed = namesake.missed + 1;
+        match namesake.answered_since {
+            Some(since) if missed <= MAX_MISSED => {
+                self.ask_namesake_again(name, process, since, missed, cx);
+                None
+            }
+            _ => Some(NameGoesTo::ThisNode { above: process.session }),
+        }
+    }
+
+    /// Tells others who claims the name of this node, and begins another round of questions.
+    fn ask_namesake_again(
+        &mut self,
+        name: NodeName,
+        process: Process,
+        since: Instant,
+        missed: u8,
+        cx: &mut Context<'_>,
+    ) {
+        if let Some(&addr) = process.addrs.first() {
+            self.conflicts.tell_user(name.clone(), addr, cx.me.address_for(addr), cx);
+            self.conflicts.tell_others(addr, since, cx);
+        }
+        let token = Token(cx.rng.random());
+        let claimant = Claimant::ThisNode(Namesake { answered_since: Some(since), missed });
+        let conflict = Conflict { name, process, token, questions: 0, claimant };
+        self.conflicts.open.insert(cx.me.hash, conflict);
+        cx.timers.set(Timer::Conflict(cx.me.hash), cx.now + QUESTION_PERIOD);
+    }
+}

@@ -1,0 +1,80 @@
+//! Finds members again that are down.
+//!
+//! If a member answers, this node tells it that it is down here, and it refutes that with a higher incarnation. So two
+//! halves of a partition become one cluster again.
+
+use std::time::Duration;
+
+use rand::RngExt;
+
+use crate::context::{Action, Context, Peer, Timer};
+use crate::membership::{Entry, StatusChange};
+use crate::wire::Introduction;
+use crate::{Instant, MemberState};
+
+/// How often a node may dial one of the members that are missing.
+const PERIOD: Duration = Duration::from_secs(1);
+
+/// How many members that are missing the whole cluster dials in a period.
+const DIALLED_BY_ALL: u32 = 3;
+
+/// How long a member that has left counts as missing. It may have restarted, and not know this side: if all seeds
+/// restart at the same time, they find only each other.
+const RETURN: Duration = Duration::from_secs(20);
+
+/// If a member is missing, this node dials it from time to time.
+pub(crate) fn on_change(change: &StatusChange, cx: &mut Context<'_>) {
+    if change.status.is_up() {
+        return;
+    }
+    let is_soon = cx.timers.at(Timer::Missing).is_some_and(|at| at <= cx.now + 2 * PERIOD);
+    if !is_soon {
+        set_timer(cx);
+    }
+}
+
+/// Dials a random member that is missing. The more nodes there are, the more rarely each of them does so.
+pub(crate) fn due(cx: &mut Context<'_>) {
+    let now = cx.now;
+    if !cx.members.gone().any(|entry| is_missing(entry, now)) {
+        // The next member that is missing sets the timer to an earlier time.
+        if cx.members.tombstones() > 0 {
+            // Then it is time to forget those that have left.
+            cx.timers.set(Timer::Missing, cx.now + cx.config.forget_after);
+        }
+        return;
+    }
+    set_timer(cx);
+    let nodes = u32::try_from(cx.members.up() + 1).unwrap_or(u32::MAX);
+    if cx.rng.random_range(0..nodes) >= DIALLED_BY_ALL {
+        return;
+    }
+    if let Some(entry) = cx.members.random(cx.rng, |entry| is_missing(entry, now)) {
+        cx.counters.heal_attempts += 1;
+        cx.act(Action::Dial { addrs: cx.where_to_dial(entry), member: None });
+    }
+}
+
+fn is_missing(entry: &Entry, now: Instant) -> bool {
+    match entry.state() {
+        MemberState::Down => true,
+        MemberState::Left => now - entry.since < RETURN,
+        MemberState::Alive | MemberState::Suspect => false,
+    }
+}
+
+fn set_timer(cx: &mut Context<'_>) {
+    let at = cx.now + cx.jittered(PERIOD);
+    cx.timers.set(Timer::Missing, at);
+}
+
+/// A member knows where another one answers that this node cannot reach. This node dials it there.
+pub(crate) fn take_introduction(peer: &Peer, introduction: &Introduction, cx: &mut Context<'_>) {
+    let Some(entry) = cx.members.find(peer.hash) else { return };
+    if introduction.name == cx.me.name {
+        return;
+    }
+    // One small datagram must not make this node send to many addresses.
+    let addrs = introduction.endpoints.iter().collect();
+    cx.act(Action::Dial { addrs, member: Some(entry.id()) });
+}

@@ -1,0 +1,266 @@
+//! One member in the table: its identity, its addresses, and what this node knows of it.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bincode::{BorrowDecode, Encode};
+
+use super::addresses::{Addresses, Whereabouts};
+use crate::types::{NameHash, Status};
+use crate::wire::{PeerRef, Published, Update};
+use crate::{Endpoints, Instant, MemberState, NodeName, Session};
+
+/// How long after its return a member counts as hard to reach.
+const HARD_TO_REACH: Duration = Duration::from_secs(300);
+
+/// A member in 16 bytes, `Copy`. The place in the member table stands for the name, so that comparing names is
+/// comparing numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Id {
+    pub(crate) session: Session,
+    pub(crate) index: Index,
+}
+
+/// The place of a member in the table, and how often the place was given to another name. So a message about
+/// a forgotten name does not mean its successor.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, BorrowDecode)]
+#[bincode(crate = "crate::wire::codec")]
+pub(crate) struct Index(u32);
+
+/// The bits of an index that are its place.
+const PLACE_BITS: u32 = 24;
+
+impl Index {
+    /// The place of this node, which no other member has.
+    pub(crate) const OWN: Self = Self(0);
+
+    /// Stands for a node that is no member.
+    pub(crate) const STRANGER: Self = Self(u32::MAX);
+
+    /// A place that nobody had before.
+    pub(crate) const fn first(place: u32) -> Self {
+        assert!(place < 1 << PLACE_BITS, "members are bounded far below that");
+        Self(place)
+    }
+
+    /// The same place for the next name.
+    pub(crate) const fn next(self) -> Self {
+        Self(self.0.wrapping_add(1 << PLACE_BITS))
+    }
+
+    pub(crate) const fn to_u32(self) -> u32 {
+        self.0
+    }
+
+    pub(crate) const fn from_u32(number: u32) -> Self {
+        Self(number)
+    }
+
+    pub(crate) const fn place(self) -> usize {
+        (self.0 & ((1 << PLACE_BITS) - 1)) as usize
+    }
+}
+
+/// A member, under the newest session that this node has accepted.
+#[derive(Clone, Debug)]
+pub(crate) struct Entry {
+    /// The two parts of its [`Id`]. Apart, they need no padding, and an entry fits a cache line.
+    pub(super) session: Session,
+    pub(super) index: Index,
+    pub(crate) name: NodeName,
+    whereabouts: Whereabouts,
+    /// Whether it is suspected, and the kernel of its host answers.
+    pub(super) is_busy: bool,
+    pub(crate) status: Status,
+    /// Whether this process has answered this node, so that no other member can have invented it.
+    pub(crate) has_answered: bool,
+    /// Whether nothing is known of the member yet, so that any status counts.
+    pub(super) is_blank: bool,
+    /// Whether this process was down here, and has refuted that.
+    pub(crate) has_returned: bool,
+    /// The record of this session, if the member has one and this node knows it.
+    pub(crate) record: Option<Arc<Published>>,
+    /// Whether a process of this name was down here, or has left.
+    was_ever_gone: bool,
+    /// The state that users saw last; none if the member was never up.
+    pub(super) shown: Option<MemberState>,
+    /// Since when this process is up, or is not. A suspicion does not change that.
+    pub(crate) since: Instant,
+}
+
+impl Entry {
+    /// A member of which nothing is known yet.
+    pub(super) fn new(id: Id, name: NodeName, endpoints: Endpoints) -> Self {
+        Self {
+            session: id.session,
+            index: id.index,
+            name,
+            whereabouts: Addresses { endpoints, ..Addresses::default() }.into(),
+            is_busy: false,
+            status: Status::new(MemberState::Down, 0),
+            has_answered: false,
+            is_blank: true,
+            has_returned: false,
+            record: None,
+            was_ever_gone: false,
+            shown: None,
+            since: Instant::default(),
+        }
+    }
+
+    /// Takes over an update that this entry [accepts](Self::accepts). Its endpoints count if the session or the incarnation is
+    /// new: only the member itself begins one.
+    pub(super) fn take_over(&mut self, id: Id, status: Status, endpoints: Option<Endpoints>) {
+        let is_new_process = id.session != self.session;
+        let is_newer = is_new_process || status.incarnation > self.status.incarnation;
+        if let Some(endpoints) = endpoints
+            && (is_newer || self.endpoints().is_empty())
+        {
+            self.change_addresses(|all| all.endpoints = endpoints);
+        }
+        let old_status = self.status;
+        self.session = id.session;
+        self.was_ever_gone |= !status.is_up();
+        self.status = status;
+        self.is_busy &= status.state == MemberState::Suspect;
+        self.is_blank = false;
+        if is_new_process {
+            self.forget_process();
+        } else if !old_status.is_up() && status.is_up() {
+            self.has_returned |= self.was_ever_gone;
+        } else if !old_status.is_up() {
+            // It stays down. The member has refuted the earlier incarnations.
+            self.status.incarnation = status.incarnation.max(old_status.incarnation);
+        }
+    }
+
+    /// The member is another process now, which has not answered yet.
+    fn forget_process(&mut self) {
+        self.has_answered = false;
+        self.has_returned = false;
+        self.record = None;
+        let endpoints = self.endpoints();
+        self.whereabouts = Addresses { endpoints, ..Addresses::default() }.into();
+    }
+
+    /// Returns the addresses that the member names.
+    pub(crate) fn endpoints(&self) -> Endpoints {
+        self.whereabouts.endpoints()
+    }
+
+    /// Returns the address at which this process has answered this node last. Others do not hear of it.
+    pub(crate) fn path(&self) -> Option<SocketAddr> {
+        self.whereabouts.path()
+    }
+
+    /// Returns the path that users know. A new one takes a moment to get there.
+    pub(super) fn told_path(&self) -> Option<SocketAddr> {
+        self.whereabouts.told_path()
+    }
+
+    /// Returns the last other address from which a datagram of this process came, and when.
+    pub(crate) fn seen(&self) -> Option<(SocketAddr, Instant)> {
+        self.whereabouts.all().seen
+    }
+
+    pub(super) fn change_addresses(&mut self, change: impl FnOnce(&mut Addresses)) {
+        let mut all = self.whereabouts.all();
+        change(&mut all);
+        self.whereabouts = all.into();
+    }
+
+    pub(crate) const fn id(&self) -> Id {
+        Id { session: self.session, index: self.index }
+    }
+
+    pub(crate) fn hash(&self) -> NameHash {
+        NameHash::of(&self.name)
+    }
+
+    pub(crate) const fn state(&self) -> MemberState {
+        self.status.state
+    }
+
+    pub(crate) const fn is_up(&self) -> bool {
+        self.status.is_up()
+    }
+
+    /// Up, and not suspected.
+    pub(crate) fn is_alive(&self) -> bool {
+        self.state() == MemberState::Alive
+    }
+
+    /// Returns whether this process was down here in the last minutes, and has refuted that. Then it may be hard to reach.
+    pub(crate) fn has_returned_lately(&self, now: Instant) -> bool {
+        self.has_returned && now.saturating_since(self.since) < HARD_TO_REACH
+    }
+
+    /// Returns the version of the record that this node knows, or 0.
+    pub(crate) fn version(&self) -> u64 {
+        self.record.as_ref().map_or(0, |published| published.stamp.version)
+    }
+
+    /// Returns whether a member may be at this address: it names the address, or answers there.
+    pub(crate) fn is_at(&self, addr: SocketAddr) -> bool {
+        self.path() == Some(addr) || self.endpoints().contains(addr)
+    }
+
+    /// Returns the path of the member, if the member names that address itself.
+    pub(crate) fn named_path(&self) -> Option<SocketAddr> {
+        self.path().filter(|path| self.endpoints().contains(*path))
+    }
+
+    /// Returns the endpoints of the member in the order in which it answers this node.
+    pub(crate) fn reachable(&self) -> Endpoints {
+        self.reachable_on(self.path())
+    }
+
+    /// Returns the endpoints for users, so that the first ones answer: they are on `path`, if the member names it.
+    pub(super) fn reachable_on(&self, path: Option<SocketAddr>) -> Endpoints {
+        let mut endpoints = self.endpoints();
+        let Some(path) = path.filter(|path| endpoints.contains(*path)) else { return endpoints };
+        endpoints.prefer(path);
+        if path.is_ipv6()
+            && let Some(silent) = endpoints.v4.take()
+        {
+            // IPv4 is asked first, and has not answered.
+            endpoints.add_last(silent.into());
+        }
+        endpoints
+    }
+
+    /// Returns the member as SWIM messages name it.
+    pub(crate) fn peer_ref(&self) -> PeerRef {
+        PeerRef { hash: self.hash(), session: self.session }
+    }
+
+    /// Returns an update that tells others of the member.
+    pub(crate) fn update(&self) -> Update {
+        self.update_with(self.status)
+    }
+
+    /// Returns an update that says this of the member.
+    pub(crate) fn update_with(&self, status: Status) -> Update {
+        Update::new(self.name.clone(), self.session, self.endpoints(), status)
+    }
+
+    /// Returns whether an update replaces what this node knows of the member.
+    pub(crate) fn accepts(&self, session: Session, status: Status) -> bool {
+        if session != self.session {
+            return session > self.session;
+        }
+        self.is_blank || status.replaces(self.status)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The member table of a node may have 10,000 entries, and a simulation 10,000 such nodes.
+    #[test]
+    fn entry_is_small() {
+        assert_eq!(size_of::<Option<Entry>>(), 64);
+    }
+}

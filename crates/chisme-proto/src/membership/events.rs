@@ -1,0 +1,128 @@
+//! The published view: the state of each member that users have seen, and the events that change it.
+
+use std::sync::Arc;
+
+use super::{Entry, Id, Index, Members};
+use crate::types::Evidence;
+use crate::{Event, Instant, MemberState, MemberView, Record};
+
+impl Entry {
+    /// Returns the view of a member that users saw last; none if it was never up.
+    pub(crate) fn view(&self) -> Option<MemberView> {
+        let state = self.shown?;
+        let record = match &self.record {
+            Some(known) if state.is_up() => Arc::clone(&known.record),
+            _ => Record::nothing(),
+        };
+        Some(MemberView {
+            name: self.name.clone(),
+            state,
+            session: self.session,
+            endpoints: self.reachable_on(self.told_path()),
+            is_busy: self.is_busy,
+            is_forgotten: state == MemberState::Left && self.status.evidence == Evidence::User,
+            since: self.since,
+            record,
+        })
+    }
+}
+
+impl Members {
+    /// The kernel of a suspect answers. Returns the event if that is new.
+    pub(crate) fn set_busy(&mut self, id: &Id) -> Option<Event> {
+        let entry = self.at_mut(id.index)?;
+        if entry.is_busy || entry.shown != Some(MemberState::Suspect) {
+            return None;
+        }
+        entry.is_busy = true;
+        entry.view().map(Event::Busy)
+    }
+
+    /// Publishes a member as it is now. Returns the events that lead there from what users saw before.
+    pub(super) fn publish(
+        &mut self,
+        index: Index,
+        old_view: Option<MemberView>,
+        now: Instant,
+    ) -> Vec<Event> {
+        let Some(entry) = self.at_mut(index) else { return Vec::new() };
+        let state = entry.status.shown();
+        // Neither counts nor digests depend on these two.
+        entry.since = now;
+        if old_view.is_none() && !state.is_up() {
+            // Users have never seen the member up, so its end is no event.
+            return Vec::new();
+        }
+        entry.shown = Some(state);
+        if let Some(old) = &old_view
+            && old.session == entry.session
+            && old.state.is_up() == state.is_up()
+        {
+            entry.since = old.since;
+        }
+        let Some(view) = entry.view() else { return Vec::new() };
+        events(old_view, view)
+    }
+}
+
+/// Returns the events that lead from one view of a member to the next.
+fn events(old: Option<MemberView>, new: MemberView) -> Vec<Event> {
+    let Some(old) = old else { return events_of_arrival(new) };
+    if old.session != new.session {
+        // Another process has the name now.
+        let mut events = Vec::new();
+        if old.state.is_up() {
+            let state = MemberState::Down;
+            let record = Record::nothing();
+            let is_busy = false;
+            events.push(Event::Down(MemberView {
+                state,
+                is_busy,
+                since: new.since,
+                record,
+                ..old
+            }));
+        }
+        events.extend(events_of_arrival(new));
+        return events;
+    }
+    if old.state.is_up() {
+        return events_after_up(&old, new);
+    }
+    if old.state == MemberState::Down && new.state == MemberState::Left {
+        // A user has said that it will not return.
+        return vec![Event::Left(new)];
+    }
+    events_of_arrival(new)
+}
+
+/// Returns the events of a process that was not up before.
+fn events_of_arrival(new: MemberView) -> Vec<Event> {
+    match new.state {
+        MemberState::Alive => vec![Event::Up(new)],
+        MemberState::Suspect => {
+            let alive = MemberView { state: MemberState::Alive, ..new.clone() };
+            vec![Event::Up(alive), Event::Suspect(new)]
+        }
+        MemberState::Down | MemberState::Left => Vec::new(),
+    }
+}
+
+/// Returns the events of a process that was up before.
+fn events_after_up(old: &MemberView, new: MemberView) -> Vec<Event> {
+    match new.state {
+        MemberState::Down => return vec![Event::Down(new)],
+        MemberState::Left => return vec![Event::Left(new)],
+        MemberState::Alive | MemberState::Suspect => {}
+    }
+    let mut events = Vec::new();
+    if old.endpoints != new.endpoints {
+        events.push(Event::Updated(MemberView { state: old.state, ..new.clone() }));
+    }
+    match (old.state, new.state) {
+        (MemberState::Alive, MemberState::Suspect) => events.push(Event::Suspect(new)),
+        (MemberState::Suspect, MemberState::Alive) => events.push(Event::Recovered(new)),
+        _ => {}
+    }
+    events
+}

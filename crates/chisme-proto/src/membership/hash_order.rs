@@ -1,0 +1,141 @@
+//! The members in the order of their name hashes.
+//!
+//! They are spread over 512 short lists by the first bits of their hashes, which are evenly distributed. So a new member
+//! moves a few others, and a search reads one list, also if there are thousands of members.
+
+use super::Index;
+use crate::types::{BucketSet, NameHash, digest};
+
+/// The number of lists, and the bits of a hash that choose one.
+const LISTS: usize = 1 << LIST_BITS;
+const LIST_BITS: u32 = 9;
+
+/// Each list lies within one bucket.
+const _: () = assert!(LISTS >= digest::MOST);
+
+/// A member in a list.
+#[derive(Clone, Copy, Debug)]
+struct Row {
+    /// The first 32 bits of its name hash. Two members may have the same: the member table has the whole hash.
+    prefix: u32,
+    index: Index,
+}
+
+#[derive(Debug)]
+pub(super) struct Order {
+    lists: Vec<Vec<Row>>,
+    len: usize,
+}
+
+/// A position between two members.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Position {
+    list: usize,
+    nth: usize,
+}
+
+/// A list, and the prefix that is searched in it.
+pub(super) struct List<'a> {
+    rows: &'a [Row],
+    prefix: u32,
+}
+
+impl List<'_> {
+    /// Returns the members with the prefix. There is seldom more than one.
+    pub(super) fn candidates(&self) -> impl Iterator<Item = Index> {
+        let first = rows_below(self.rows, self.prefix);
+        self.rows[first..].iter().take_while(|row| row.prefix == self.prefix).map(|row| row.index)
+    }
+
+    pub(super) fn first_candidate(&self) -> Option<Index> {
+        self.candidates().next()
+    }
+}
+
+impl Default for Order {
+    fn default() -> Self {
+        Self { lists: vec![Vec::new(); LISTS], len: 0 }
+    }
+}
+
+impl Order {
+    pub(super) const fn len(&self) -> usize {
+        self.len
+    }
+
+    /// Returns the list in which to search a hash.
+    pub(super) fn list(&self, hash: NameHash) -> List<'_> {
+        List { rows: &self.lists[list_of(hash)], prefix: prefix_of(hash) }
+    }
+
+    /// Returns where a hash belongs. `is_before` says whether a member with the same prefix comes before it.
+    pub(super) fn position(&self, hash: NameHash, is_before: impl Fn(Index) -> bool) -> Position {
+        let prefix = prefix_of(hash);
+        let list = list_of(hash);
+        let rows = &self.lists[list];
+        let mut nth = rows_below(rows, prefix);
+        while let Some(row) = rows.get(nth)
+            && row.prefix == prefix
+            && is_before(row.index)
+        {
+            nth += 1;
+        }
+        Position { list, nth }
+    }
+
+    pub(super) fn insert(&mut self, position: Position, hash: NameHash, index: Index) {
+        let rows = &mut self.lists[position.list];
+        super::table::grow(rows);
+        rows.insert(position.nth, Row { prefix: prefix_of(hash), index });
+        self.len += 1;
+    }
+
+    pub(super) fn remove(&mut self, position: Position) {
+        self.lists[position.list].remove(position.nth);
+        self.len -= 1;
+    }
+
+    pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = Index> {
+        self.lists.iter().flatten().map(|row| row.index)
+    }
+
+    /// Returns the members from a position on, and then the others.
+    pub(super) fn ring_from(&self, position: Position) -> impl DoubleEndedIterator<Item = Index> {
+        let (before, from_list) = self.lists.split_at(position.list);
+        let (rows_before, rows) = from_list[0].split_at(position.nth);
+        let above = rows.iter().chain(from_list[1..].iter().flatten());
+        let below = before.iter().flatten().chain(rows_before);
+        above.chain(below).map(|row| row.index)
+    }
+
+    /// Returns the members of these buckets, from a position up to the prefix of `last`.
+    pub(super) fn in_buckets(
+        &self,
+        buckets: BucketSet,
+        first: Position,
+        last: NameHash,
+    ) -> impl Iterator<Item = Index> {
+        let lists = (first.list..=list_of(last)).filter(move |list| {
+            let lowest = (*list as u64) << (64 - LIST_BITS);
+            buckets.contains(lowest)
+        });
+        let rows = lists.flat_map(move |list| {
+            let nth = if list == first.list { first.nth } else { 0 };
+            &self.lists[list][nth..]
+        });
+        rows.take_while(move |row| row.prefix <= prefix_of(last)).map(|row| row.index)
+    }
+}
+
+/// Counts the rows with a lower prefix. A list takes about three cache lines. A binary search would wait for one after another.
+fn rows_below(rows: &[Row], prefix: u32) -> usize {
+    rows.iter().filter(|row| row.prefix < prefix).count()
+}
+
+const fn prefix_of(hash: NameHash) -> u32 {
+    (hash.high() >> 32) as u32
+}
+
+const fn list_of(hash: NameHash) -> usize {
+    (hash.high() >> (64 - LIST_BITS)) as usize
+}

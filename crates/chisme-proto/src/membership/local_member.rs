@@ -1,0 +1,202 @@
+//! This node itself: what all components may read of it. Only `Node` changes it.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use super::Entry;
+use crate::types::{Incarnation, NameHash, Status, is_usable};
+use crate::wire::envelope::{MAX_BODY, MAX_DATAGRAM};
+use crate::wire::{PeerRef, SECTION_HEADER_LEN, Sender, Update};
+use crate::{Detector, Endpoints, Identity, Instant, MemberState, NodeName, Session};
+
+/// The data of this node that all components may read.
+#[derive(Debug)]
+pub(crate) struct Me {
+    pub(crate) name: NodeName,
+    pub(crate) hash: NameHash,
+    pub(crate) session: Session,
+    pub(crate) incarnation: Incarnation,
+    pub(crate) endpoints: Endpoints,
+    /// The first address of each family at which a peer has seen this node.
+    pub(crate) witnessed: Endpoints,
+    /// The last address at which a peer has seen this node.
+    pub(crate) observed: Option<SocketAddr>,
+    /// Whether a peer reaches this node at the address that it was told to advertise.
+    pub(crate) is_reached: bool,
+    pub(crate) started: Instant,
+    /// The version of its record that others may know, and the length of that record. Both are 0 before the first one.
+    pub(crate) record_version: u64,
+    pub(crate) record_len: u16,
+    pub(crate) clock: Clock,
+    pub(crate) hearing: Hearing,
+    /// The length of the longest datagrams that seem to reach this node. Others lose them without a word on some paths.
+    pub(crate) longest: usize,
+    /// When a datagram arrived that was longer than [`shorter`](Me::shorter).
+    pub(crate) long_heard: Instant,
+}
+
+/// The lengths of datagrams to which a node goes down if longer ones do not arrive.
+const SHORTER: [usize; 2] = [1_000, 750];
+
+impl Me {
+    pub(crate) fn new(identity: Identity, now: Instant) -> Self {
+        let Identity { name, session, endpoints } = identity;
+        let millis = session.unix_millis();
+        Self {
+            hash: NameHash::of(&name),
+            name,
+            session,
+            incarnation: 0,
+            endpoints,
+            witnessed: Endpoints::default(),
+            observed: None,
+            is_reached: false,
+            started: now,
+            record_version: 0,
+            record_len: 0,
+            clock: Clock { started: millis, unix_millis: millis, set_at: now },
+            hearing: Hearing { last: now, from: None, since: now, started: now },
+            longest: MAX_DATAGRAM,
+            long_heard: now,
+        }
+    }
+
+    /// Returns an update that tells others that this node is alive.
+    pub(crate) fn update(&self) -> Update {
+        let alive = Status::new(MemberState::Alive, self.incarnation);
+        Update::new(self.name.clone(), self.session, self.endpoints, alive)
+    }
+
+    /// Returns this node as SWIM messages name it.
+    pub(crate) const fn peer_ref(&self) -> PeerRef {
+        PeerRef { hash: self.hash, session: self.session }
+    }
+
+    pub(crate) fn as_sender(&self) -> Sender {
+        Sender { name: self.name.clone(), endpoints: self.endpoints, incarnation: self.incarnation }
+    }
+
+    /// Returns the next length to try if the longest datagrams do not arrive.
+    pub(crate) fn shorter(&self) -> Option<usize> {
+        SHORTER.into_iter().find(|len| *len < self.longest)
+    }
+
+    /// Returns the room for the body of a datagram, in bytes.
+    pub(crate) fn room(&self) -> usize {
+        self.room_in(self.longest)
+    }
+
+    /// Returns the room for the body of a datagram of this length. Endpoints may become known later, so two of them count.
+    pub(crate) fn room_in(&self, len: usize) -> usize {
+        const ENDPOINTS_AND_INCARNATION: usize = 40;
+        let sender = SECTION_HEADER_LEN + 3 + self.name.as_str().len() + ENDPOINTS_AND_INCARNATION;
+        MAX_BODY - (MAX_DATAGRAM - len) - sender - SECTION_HEADER_LEN
+    }
+
+    /// Returns the addresses at which a peer may be. An address that this node has itself leads nowhere else, and loopback
+    /// to no other host.
+    pub(crate) fn candidates(&self, endpoints: &Endpoints) -> Vec<SocketAddr> {
+        let is_on_loopback = self.endpoints.all().any(|own| own.ip().is_loopback());
+        let mut candidates = Vec::new();
+        for addr in endpoints.all() {
+            if self.endpoints.contains(addr) {
+                continue;
+            }
+            if addr.ip().is_loopback() && !is_on_loopback {
+                continue;
+            }
+            candidates.push(addr);
+        }
+        if candidates.is_empty() {
+            candidates.extend(endpoints.all().next());
+        }
+        candidates
+    }
+
+    /// Returns where a member can be reached: where it answers, or else where it may be.
+    pub(crate) fn address_of(&self, entry: &Entry) -> Option<SocketAddr> {
+        entry.path().or_else(|| self.candidates(&entry.endpoints()).first().copied())
+    }
+
+    /// Returns where a process at `addr` can reach this node.
+    pub(crate) fn address_for(&self, addr: SocketAddr) -> SocketAddr {
+        self.endpoints.of_family(addr).unwrap_or(addr)
+    }
+
+    /// Returns whether the address at which a contact sees this node is better than the guessed endpoint.
+    pub(crate) fn is_better(&self, observed: SocketAddr) -> bool {
+        if !is_usable(observed) {
+            return false;
+        }
+        let is_loopback = observed.ip().is_loopback();
+        if is_loopback && self.endpoints.iter().any(|addr| !addr.ip().is_loopback()) {
+            // A contact on loopback tells nothing to a node that has a real address, of either family.
+            return false;
+        }
+        match self.endpoints.of_family(observed) {
+            None => true,
+            Some(guessed) => guessed.ip().is_loopback() != is_loopback,
+        }
+    }
+}
+
+/// The time of day.
+#[derive(Debug)]
+pub(crate) struct Clock {
+    /// The time of day when this node started, by the clock of that time, in Unix milliseconds.
+    pub(crate) started: u64,
+    unix_millis: u64,
+    set_at: Instant,
+}
+
+impl Clock {
+    /// Sets the time of day: the clock was changed, or the machine was suspended.
+    pub(crate) const fn set(&mut self, unix_millis: u64, now: Instant) {
+        self.unix_millis = unix_millis;
+        self.set_at = now;
+    }
+
+    pub(crate) fn unix_millis(&self, now: Instant) -> u64 {
+        let passed = u64::try_from((now - self.set_at).as_millis()).unwrap_or(u64::MAX);
+        self.unix_millis.saturating_add(passed)
+    }
+}
+
+/// How well this node hears. While it hears nobody, it may be the one that is cut off.
+#[derive(Debug)]
+pub(crate) struct Hearing {
+    pub(crate) last: Instant,
+    /// The member that this node heard last.
+    pub(crate) from: Option<NameHash>,
+    /// Since when it has received datagrams without a long silence.
+    pub(crate) since: Instant,
+    started: Instant,
+}
+
+impl Hearing {
+    /// A valid datagram has arrived. Returns whether that ended a long silence.
+    pub(crate) fn heard(&mut self, from: NameHash, settings: &Detector, now: Instant) -> bool {
+        let ends_silence = self.is_silent(settings, now);
+        if ends_silence {
+            self.since = now;
+        }
+        self.last = now;
+        self.from = Some(from);
+        ends_silence
+    }
+
+    /// Returns whether this node has received nothing for a long time.
+    pub(crate) fn is_silent(&self, settings: &Detector, now: Instant) -> bool {
+        now.saturating_since(self.last) >= long_silence(settings)
+    }
+
+    /// Returns whether datagrams may have waited for this node to read them, so that they are outdated.
+    pub(crate) fn is_catching_up(&self, settings: &Detector, now: Instant) -> bool {
+        self.since > self.started && now.saturating_since(self.since) < settings.probe_period
+    }
+}
+
+/// Returns how long a node must have heard nothing until it may be the one that is cut off.
+pub(crate) fn long_silence(settings: &Detector) -> Duration {
+    settings.probe_period * 5 / 2
+}

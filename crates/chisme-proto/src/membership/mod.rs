@@ -1,0 +1,17 @@
+//! What this node believes about the cluster and about itself.
+
+mod addresses;
+pub(crate) mod admission;
+mod churn;
+mod entry;
+mod events;
+mod hash_order;
+mod local_member;
+mod table;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use churn::Churn;
+pub(crate) use entry::{Entry, Id, Index};
+pub(crate) use local_member::{Me, long_silence};
+pub(crate) use table::{Members, StatusChange};

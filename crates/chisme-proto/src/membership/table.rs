@@ -1,0 +1,480 @@
+//! The member table: name, status, addresses and record of each other member.
+//!
+//! [`Members::apply`] is the only way to change the status of a member. It follows the rule of precedence in
+//! `status`, keeps the digests and the published view (`view`), and says what has changed.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use rand::RngExt;
+use rand::rngs::ChaCha8Rng;
+use rand::seq::IndexedRandom;
+
+use super::addresses::Addresses;
+use super::hash_order::{List, Order, Position};
+use super::{Churn, Entry, Id, Index};
+use crate::types::{BucketSet, Digests, NameHash, Status};
+use crate::wire::{PeerRef, Published, Update};
+use crate::{Endpoints, Event, Instant, MemberState, NodeName, Session};
+
+/// A node that sees so few others up forwards to all of them.
+const FORWARD_TO_ALL: usize = 7;
+
+/// The limits of members to which a node forwards what is new. There are six on average. If a node had a single one,
+/// its own news could get lost with one datagram.
+const MIN_NEIGHBOURS: usize = 4;
+const MAX_NEIGHBOURS: usize = 32;
+
+/// How often a random member is drawn until its path is known.
+const TRIES: usize = 4;
+
+/// How many places are drawn before all members are searched.
+const PLACES_DRAWN: usize = 32;
+
+/// The limit of tombstones in a small cluster.
+const MIN_TOMBSTONES: usize = 256;
+
+/// A change of the status of a member.
+#[derive(Debug)]
+pub(crate) struct StatusChange {
+    pub(crate) id: Id,
+    pub(crate) status: Status,
+    pub(crate) was_up: bool,
+    /// Whether the set of members that are up has changed. Their sessions belong to it.
+    pub(crate) changes_who_is_up: bool,
+    /// Whether a process is new here, or has left. Other changes come from failures, or refute them.
+    pub(crate) is_join_or_leave: bool,
+    /// The events that tell users of it.
+    pub(crate) events: Vec<Event>,
+}
+
+/// All members but this node.
+#[derive(Debug, Default)]
+pub(crate) struct Members {
+    /// All members by name hash.
+    order: Order,
+    /// The members by place. Place 0 stays empty: it belongs to this node.
+    entries: Vec<Option<Entry>>,
+    /// Places that are empty, each with its next index.
+    free: Vec<Index>,
+    /// The number of members that are up.
+    up: usize,
+    /// The number of those that have answered this node.
+    answered: usize,
+    /// The digests of all that are up.
+    digests: Digests,
+    /// The members that are down or have left, each with the value that `burials` had then.
+    tombstones: BTreeMap<Index, u64>,
+    /// How often a member was found down or left.
+    burials: u64,
+    pub(crate) churn: Churn,
+}
+
+impl Members {
+    pub(crate) fn new() -> Self {
+        Self { entries: vec![None], ..Self::default() }
+    }
+
+    /// Returns the number of members that are up, without this node.
+    pub(crate) const fn up(&self) -> usize {
+        self.up
+    }
+
+    /// Returns the number of members up that have answered this node.
+    pub(crate) const fn answered(&self) -> usize {
+        self.answered
+    }
+
+    /// Returns the number of tombstones: members that are only remembered.
+    pub(crate) fn tombstones(&self) -> usize {
+        self.len() - self.up()
+    }
+
+    /// Returns the number of members in any state.
+    pub(crate) const fn len(&self) -> usize {
+        self.order.len()
+    }
+
+    /// Returns the digests of all members that are up, without this node.
+    pub(crate) const fn digests_of_others(&self) -> &Digests {
+        &self.digests
+    }
+
+    pub(crate) fn find(&self, hash: NameHash) -> Option<&Entry> {
+        for index in self.order.list(hash).candidates() {
+            if let Some(entry) = self.at(index)
+                && entry.hash() == hash
+            {
+                return Some(entry);
+            }
+        }
+        None
+    }
+
+    /// Returns the updates that would change the table. Most updates come several times.
+    ///
+    /// A large table is seldom in the cache. So each step is done for all updates before the next step: then the processor
+    /// fetches their memory side by side.
+    pub(crate) fn news_among<'a>(
+        &self,
+        updates: impl Iterator<Item = &'a Update>,
+    ) -> Vec<&'a Update> {
+        let updates: Vec<&Update> = updates.collect();
+        let lists: Vec<List<'_>> = updates.iter().map(|one| self.order.list(one.hash())).collect();
+        let indices: Vec<Option<Index>> = lists.iter().map(List::first_candidate).collect();
+        let entries: Vec<Option<&Entry>> = indices.iter().map(|index| self.at((*index)?)).collect();
+        let mut news = Vec::with_capacity(updates.len());
+        for (update, mut entry) in updates.into_iter().zip(entries) {
+            if entry.is_some_and(|entry| entry.hash() != update.hash()) {
+                // Another name has the same prefix.
+                entry = self.find(update.hash());
+            }
+            if entry.is_none_or(|entry| entry.accepts(update.session, update.status())) {
+                news.push(update);
+            }
+        }
+        news
+    }
+
+    /// Returns a member if this node knows it in this session.
+    pub(crate) fn in_session(&self, hash: NameHash, session: Session) -> Option<&Entry> {
+        self.find(hash).filter(|entry| entry.session == session)
+    }
+
+    /// Returns the member that a message names, if this node knows it in that session.
+    pub(crate) fn named(&self, peer: &PeerRef) -> Option<&Entry> {
+        self.in_session(peer.hash, peer.session)
+    }
+
+    /// Returns where a name hash belongs in the order.
+    fn position(&self, hash: NameHash) -> Position {
+        self.order.position(hash, |index| self.hash_at(index) < hash)
+    }
+
+    /// Returns the name hash of a member that is in the order.
+    fn hash_at(&self, index: Index) -> NameHash {
+        self.at(index).expect("the order has only members of the table").hash()
+    }
+
+    pub(crate) fn at(&self, index: Index) -> Option<&Entry> {
+        self.entries.get(index.place())?.as_ref().filter(|entry| entry.index == index)
+    }
+
+    pub(super) fn at_mut(&mut self, index: Index) -> Option<&mut Entry> {
+        self.entries.get_mut(index.place())?.as_mut().filter(|entry| entry.index == index)
+    }
+
+    /// Returns the entry with exactly this identity, session included.
+    pub(crate) fn exactly(&self, id: &Id) -> Option<&Entry> {
+        self.at(id.index).filter(|entry| entry.id() == *id)
+    }
+
+    /// Returns how many places there are: those of members, and some that are empty.
+    pub(crate) const fn places(&self) -> usize {
+        self.entries.len()
+    }
+
+    /// Returns all members by name hash.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Entry> {
+        self.order.iter().filter_map(|index| self.at(index))
+    }
+
+    /// Returns the members that are down or have left, without reading the others.
+    pub(crate) fn gone(&self) -> impl Iterator<Item = &Entry> {
+        self.tombstones.keys().filter_map(|index| self.at(*index))
+    }
+
+    /// Returns the members in these buckets with `above` < name hash <= `up_to`, by name hash.
+    pub(crate) fn within(
+        &self,
+        buckets: BucketSet,
+        above: Option<NameHash>,
+        up_to: NameHash,
+    ) -> impl Iterator<Item = &Entry> {
+        let first = self.position(above.unwrap_or_default());
+        let candidates = self.order.in_buckets(buckets, first, up_to);
+        let entries = candidates.filter_map(|index| self.at(index));
+        // `None` is less than any hash.
+        entries.filter(move |entry| Some(entry.hash()) > above && entry.hash() <= up_to)
+    }
+
+    /// Returns all by name hash, from the one above `hash` on, and then the others.
+    pub(crate) fn after(&self, hash: NameHash) -> impl DoubleEndedIterator<Item = &Entry> {
+        let above = self.order.position(hash, |index| self.hash_at(index) <= hash);
+        self.order.ring_from(above).filter_map(|index| self.at(index))
+    }
+
+    /// Returns those that are up, in the order of [`after`](Self::after).
+    pub(crate) fn up_after(&self, hash: NameHash) -> impl DoubleEndedIterator<Item = &Entry> {
+        self.after(hash).filter(|entry| entry.is_up())
+    }
+
+    /// Returns a random member among those that are wanted, each with the same chance.
+    pub(crate) fn random(
+        &self,
+        rng: &mut ChaCha8Rng,
+        wanted: impl Fn(&Entry) -> bool,
+    ) -> Option<&Entry> {
+        let all: Vec<&Entry> =
+            self.entries.iter().flatten().filter(|entry| wanted(entry)).collect();
+        all.choose(rng).copied()
+    }
+
+    /// Returns a random member that is up, preferably one with a path: this node can send to it at once.
+    pub(crate) fn random_reached(&self, rng: &mut ChaCha8Rng) -> Option<&Entry> {
+        if self.up == 0 {
+            return None;
+        }
+        let mut chosen = None;
+        for _ in 0..TRIES {
+            chosen = self.random_up(rng);
+            if chosen.is_some_and(|entry| entry.path().is_some()) {
+                break;
+            }
+        }
+        chosen
+    }
+
+    /// Returns a random member that is up. Most places have one, so it draws places until it finds one.
+    fn random_up(&self, rng: &mut ChaCha8Rng) -> Option<&Entry> {
+        for _ in 0..PLACES_DRAWN {
+            let entry = self.entries[rng.random_range(..self.entries.len())].as_ref();
+            if entry.is_some_and(Entry::is_up) {
+                return entry;
+            }
+        }
+        self.random(rng, Entry::is_up)
+    }
+
+    /// Returns the members to which the node `own` forwards what is new.
+    ///
+    /// Name hashes form a ring, and each node owns the part between the member before it and itself. The node stretches
+    /// its part by four, and forwards to all who own some of that. So four points, a quarter of the ring apart, lead to
+    /// every member, and all are reached in log4(n) steps (a continuous de Bruijn graph). In a small cluster one node
+    /// may own several of these points. There it forwards to all.
+    pub(crate) fn neighbours(&self, own: NameHash) -> Vec<Id> {
+        self.neighbours_at_least(MIN_NEIGHBOURS, own)
+    }
+
+    /// Like [`neighbours`](Self::neighbours). If the part of the ring has fewer owners than `fewest`, the next members are added.
+    pub(crate) fn neighbours_at_least(&self, fewest: usize, own: NameHash) -> Vec<Id> {
+        let Some(before) = self.up_after(own).next_back() else { return Vec::new() };
+        let (from, mut length) = before.hash().stretched_to(own);
+        if self.up() <= FORWARD_TO_ALL {
+            length = u128::MAX;
+        }
+        let mut neighbours = Vec::new();
+        for entry in self.up_after(from) {
+            neighbours.push(entry.id());
+            // The member above the end of the part owns its end.
+            let owns_end = entry.hash().distance_from(from) > length;
+            if owns_end && neighbours.len() >= fewest {
+                break;
+            }
+            if neighbours.len() == MAX_NEIGHBOURS {
+                break;
+            }
+        }
+        neighbours
+    }
+
+    /// Makes a place for a name that has none. Nothing is known of the member until an update is applied.
+    pub(crate) fn insert(&mut self, name: NodeName, session: Session, endpoints: Endpoints) -> Id {
+        grow(&mut self.entries);
+        let index = match self.free.pop() {
+            Some(index) => index,
+            None => {
+                let place = u32::try_from(self.entries.len()).expect("members are bounded");
+                self.entries.push(None);
+                Index::first(place)
+            }
+        };
+        let hash = NameHash::of(&name);
+        self.order.insert(self.position(hash), hash, index);
+        let id = Id { session, index };
+        self.entries[index.place()] = Some(Entry::new(id, name, endpoints));
+        id
+    }
+
+    /// Applies an update about `id`, unless what is known has precedence. `endpoints` count if the session or the
+    /// incarnation is new: only the member itself begins one.
+    pub(crate) fn apply(
+        &mut self,
+        id: Id,
+        status: Status,
+        endpoints: Option<Endpoints>,
+        now: Instant,
+    ) -> Option<StatusChange> {
+        let entry = self.at(id.index)?;
+        if !entry.accepts(id.session, status) {
+            return None;
+        }
+        let old_session = entry.session;
+        let old_view = entry.view();
+        let was_up = entry.is_up();
+        let is_blank = entry.is_blank;
+        let is_join = status.is_up() && (is_blank || old_session != id.session);
+        let is_leave = was_up && status.state == MemberState::Left;
+        let is_join_or_leave = is_join || is_leave;
+        if is_join_or_leave {
+            self.churn.count(self.up, now);
+        }
+        if status.is_up() {
+            self.tombstones.remove(&id.index);
+        } else if was_up || is_blank {
+            self.burials += 1;
+            self.tombstones.insert(id.index, self.burials);
+        }
+        self.change(id.index, |entry| entry.take_over(id, status, endpoints));
+        let status = self.at(id.index)?.status;
+        Some(StatusChange {
+            id,
+            status,
+            was_up,
+            changes_who_is_up: old_session != id.session || was_up != status.is_up(),
+            is_join_or_leave,
+            events: self.publish(id.index, old_view, now),
+        })
+    }
+
+    /// A member says that these of its endpoints come first. Returns what users are told of it.
+    pub(crate) fn follow(&mut self, id: &Id, firsts: &Endpoints, now: Instant) -> Vec<Event> {
+        let Some(entry) = self.exactly(id) else { return Vec::new() };
+        let mut endpoints = entry.endpoints();
+        endpoints.follow(firsts);
+        self.set_endpoints(id, endpoints, now)
+    }
+
+    /// A member names all its endpoints. Returns what users are told of it.
+    pub(crate) fn set_endpoints(&mut self, id: &Id, all: Endpoints, now: Instant) -> Vec<Event> {
+        let Some(entry) = self.exactly(id) else { return Vec::new() };
+        if entry.endpoints() == all || all.is_empty() {
+            return Vec::new();
+        }
+        let old_view = entry.view();
+        self.change_addresses(id, |addresses| addresses.endpoints = all);
+        self.publish(id.index, old_view, now)
+    }
+
+    /// A member answers at `path`. Returns whether users have to be told, now or later: they would see its endpoints in another
+    /// order, or this is not the first address that the member names, so that it may soon answer at a better one.
+    pub(crate) fn set_path(&mut self, id: &Id, path: SocketAddr) -> bool {
+        let Some(entry) = self.exactly(id) else { return false };
+        if entry.path() == Some(path) {
+            return false;
+        }
+        let changes_view = entry.reachable_on(Some(path)) != entry.reachable_on(entry.told_path());
+        let better_may_follow = entry.endpoints().rank(path) > 0;
+        self.change_addresses(id, |all| {
+            all.path = Some(path);
+            if !changes_view {
+                // Users see the same, also if the member names its addresses in another order later.
+                all.told_path = Some(path);
+            }
+        });
+        changes_view || better_may_follow
+    }
+
+    /// Users may know the path of a member now. Returns what they are told.
+    pub(crate) fn tell_path(&mut self, id: &Id, now: Instant) -> Vec<Event> {
+        let Some(entry) = self.exactly(id) else { return Vec::new() };
+        let old_view = entry.view();
+        self.change_addresses(id, |all| all.told_path = all.path);
+        self.publish(id.index, old_view, now)
+    }
+
+    /// A datagram of a member came from an address at which it has not answered.
+    pub(crate) fn set_seen(&mut self, id: &Id, from: SocketAddr, now: Instant) {
+        self.change_addresses(id, |all| all.seen = Some((from, now)));
+    }
+
+    /// Notes that a member has answered this node.
+    pub(crate) fn note_answer(&mut self, id: &Id) {
+        if self.exactly(id).is_some_and(|entry| !entry.has_answered) {
+            self.change(id.index, |entry| entry.has_answered = true);
+        }
+    }
+
+    /// Changes the addresses of a member. Neither counts nor digests depend on them.
+    fn change_addresses(&mut self, id: &Id, change: impl FnOnce(&mut Addresses)) {
+        if let Some(entry) = self.at_mut(id.index) {
+            entry.change_addresses(change);
+        }
+    }
+
+    /// Changes an entry, and counts it as what it is then.
+    fn change(&mut self, index: Index, change: impl FnOnce(&mut Entry)) {
+        self.take_out(index);
+        if let Some(entry) = self.at_mut(index) {
+            change(entry);
+        }
+        self.count(index);
+    }
+
+    /// Counts a member, if it is up.
+    fn count(&mut self, index: Index) {
+        let Some(entry) = self.at(index).filter(|entry| entry.is_up()) else { return };
+        let hash = entry.hash();
+        let session = entry.session;
+        let version = entry.version();
+        let answered = usize::from(entry.has_answered);
+        self.up += 1;
+        self.answered += answered;
+        self.digests.add(hash, session, version);
+    }
+
+    /// Takes a member out of all counts, if it is up.
+    fn take_out(&mut self, index: Index) {
+        let Some(entry) = self.at(index).filter(|entry| entry.is_up()) else { return };
+        let hash = entry.hash();
+        let session = entry.session;
+        let version = entry.version();
+        let answered = usize::from(entry.has_answered);
+        self.up -= 1;
+        self.answered -= answered;
+        self.digests.subtract(hash, session, version);
+    }
+
+    /// Forgets a member.
+    pub(crate) fn remove(&mut self, index: Index) {
+        self.take_out(index);
+        let Some(hash) = self.at(index).map(Entry::hash) else { return };
+        self.order.remove(self.position(hash));
+        self.entries[index.place()] = None;
+        self.tombstones.remove(&index);
+        self.free.push(index.next());
+    }
+
+    /// Returns the limit of tombstones.
+    pub(crate) fn max_tombstones(&self) -> usize {
+        MIN_TOMBSTONES.max(self.up() + 1)
+    }
+
+    /// Returns the tombstone to forget first: the oldest of a member that left, else the oldest of all.
+    /// Members that are down come last because the node still tries to reach them. The newest tombstone stays: a
+    /// datagram of that member may still be handled.
+    pub(crate) fn tombstone_to_forget(&self) -> Option<Id> {
+        let first = self.gone().min_by_key(|entry| {
+            let burial = self.tombstones[&entry.index];
+            let is_newest = burial == self.burials;
+            let has_left = entry.state() == MemberState::Left;
+            (is_newest, !has_left, burial)
+        });
+        first.map(Entry::id)
+    }
+
+    /// A member has another record. Returns what users are told of it.
+    pub(crate) fn update_record(&mut self, id: &Id, published: Arc<Published>) -> Option<Event> {
+        self.change(id.index, |entry| entry.record = Some(published));
+        let view = self.at(id.index)?.view()?;
+        if view.state.is_up() { Some(Event::Updated(view)) } else { None }
+    }
+}
+
+/// Makes room for another item. A list of thousands would otherwise take up to twice the memory that it needs.
+pub(super) fn grow<T>(list: &mut Vec<T>) {
+    if list.len() == list.capacity() {
+        list.reserve_exact(list.len() / 8 + 8);
+    }
+}

@@ -1,0 +1,290 @@
+//! Handles what members send about records: fragments, offers and questions.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use super::Records;
+use super::fetch::{Begin, Put};
+use crate::context::{Context, Spread, Timer};
+use crate::membership::Id;
+use crate::types::NameHash;
+use crate::wire::envelope::MAX_DATAGRAM;
+use crate::wire::{
+    Body, Published, RecordBody, RecordKey, RecordPart, RecordQuestion, RecordRow, Stamp, SyncPage,
+    encoded_len, fragments,
+};
+
+/// The maximum length of the counts of the three lists.
+const COUNTS_BYTES: usize = 9;
+
+/// The limit of datagrams with questions that answer one datagram.
+const MAX_ANSWER_DATAGRAMS: usize = 4;
+
+/// Datagrams about records for one member, filled one after another.
+struct Outbox {
+    bodies: Vec<RecordBody>,
+    room: usize,
+    left: usize,
+    most: usize,
+}
+
+impl Outbox {
+    /// At most `most` datagrams.
+    fn new(most: usize, cx: &Context<'_>) -> Self {
+        // Fragments have a fixed length, also if long datagrams get lost.
+        let room = cx.me.room_in(MAX_DATAGRAM) - COUNTS_BYTES;
+        Self { bodies: Vec::new(), room, left: 0, most }
+    }
+
+    /// Returns the datagram that has room for an item of this length, or none if all are full.
+    fn body_for(&mut self, item_len: usize) -> Option<&mut RecordBody> {
+        if self.left < item_len {
+            if self.bodies.len() >= self.most {
+                return None;
+            }
+            self.bodies.push(RecordBody::default());
+            self.left = self.room;
+        }
+        debug_assert!(item_len <= self.left, "every item fits a datagram");
+        self.left -= item_len;
+        self.bodies.last_mut()
+    }
+
+    /// Offers a record. Returns false if there is no room.
+    fn add_offer(&mut self, row: RecordRow) -> bool {
+        let Some(body) = self.body_for(encoded_len(&row)) else { return false };
+        body.offers.push(row);
+        true
+    }
+
+    /// Adds a fragment of a record. Returns false if there is no room.
+    fn add_part(&mut self, row: RecordRow, index: u8, bytes: &[u8]) -> bool {
+        let part = RecordPart { row, index, bytes: bytes.into() };
+        let Some(body) = self.body_for(encoded_len(&part)) else { return false };
+        body.parts.push(part);
+        true
+    }
+
+    /// Asks for fragments of a record. If there is no room, they are asked for when they are overdue.
+    fn add_question(&mut self, question: RecordQuestion) {
+        if let Some(body) = self.body_for(encoded_len(&question)) {
+            body.questions.push(question);
+        }
+    }
+
+    fn send(&self, to: Id, cx: &mut Context<'_>) {
+        for body in &self.bodies {
+            cx.send_to(to, Body::Record(body.clone()));
+        }
+    }
+}
+
+impl Records {
+    /// Forwards new records to the neighbours of this node: as many as fit one datagram. The others wait.
+    pub(super) fn forward(&mut self, cx: &mut Context<'_>) {
+        if self.updates.is_empty() || cx.members.up() == 0 {
+            self.updates.clear();
+            return;
+        }
+        let mut outbox = Outbox::new(1, cx);
+        while let Some(hash) = self.updates.pop_first() {
+            let Some(published) = self.published(hash, cx) else { continue };
+            let row = row(hash, &published);
+            let fits = match published.fragment(0) {
+                Some(whole) if fragments(row.len) == 1 => outbox.add_part(row, 0, whole),
+                _ => outbox.add_offer(row),
+            };
+            if !fits {
+                self.updates.insert(hash);
+                break;
+            }
+        }
+        for to in cx.members.neighbours(cx.me.hash) {
+            outbox.send(to, cx);
+        }
+    }
+
+    /// Takes records, and fragments of them, from a member. Returns the records that are whole now, each with its owner.
+    pub(crate) fn take_parts(
+        &mut self,
+        parts: &[RecordPart],
+        cx: &mut Context<'_>,
+    ) -> Vec<(Id, Arc<Published>)> {
+        let mut records = Vec::new();
+        for part in parts {
+            records.extend(self.take_part(part, cx));
+        }
+        records
+    }
+
+    /// Answers the offers and the questions of a member.
+    pub(crate) fn answer(
+        &mut self,
+        body: &RecordBody,
+        from: Id,
+        addr: SocketAddr,
+        cx: &mut Context<'_>,
+    ) {
+        let mut outbox = Outbox::new(MAX_ANSWER_DATAGRAMS, cx);
+        for &row in &body.offers {
+            self.hear_of(row, from, Spread::Yes, &mut outbox, cx);
+        }
+        outbox.send(from, cx);
+        self.answer_questions(&body.questions, from, addr, cx);
+        if self.fetches.is_empty() && std::mem::take(&mut self.had_no_room) {
+            // Anti-entropy finds the records that are still missing.
+            cx.timers.set_earlier(Timer::Sync, cx.now);
+        }
+    }
+
+    /// Asks for the records that are newer in a page.
+    pub(crate) fn take_page(&mut self, page: &SyncPage, from: Id, cx: &mut Context<'_>) {
+        let mut outbox = Outbox::new(MAX_ANSWER_DATAGRAMS, cx);
+        for row in page.rows.iter().filter(|row| row.version > 0) {
+            let stamp = Stamp { session: row.update.session, version: row.version };
+            let key = RecordKey { hash: row.update.hash(), stamp };
+            let row = RecordRow { key, len: row.len };
+            self.hear_of(row, from, Spread::No, &mut outbox, cx);
+        }
+        outbox.send(from, cx);
+    }
+
+    /// Takes a record, or a fragment of one. Returns the record if it is whole now.
+    fn take_part(
+        &mut self,
+        part: &RecordPart,
+        cx: &mut Context<'_>,
+    ) -> Option<(Id, Arc<Published>)> {
+        let RecordRow { key, len } = part.row;
+        if !is_news(&key, cx) {
+            return None;
+        }
+        match self.fetches.put(part, cx.now) {
+            Put::Whole { bytes, spread } => self.take_whole(&key, bytes, spread, cx),
+            Put::Taken => None,
+            // An unrequested record: an update that spreads.
+            Put::Useless if fragments(len) == 1 && part.bytes.len() == usize::from(len) => {
+                self.fetches.end(key.hash);
+                self.take_whole(&key, part.bytes.to_vec(), true, cx)
+            }
+            Put::Useless => {
+                cx.counters.records_refused += 1;
+                None
+            }
+        }
+    }
+
+    /// Reads a record. If `spread` is set, this node forwards it.
+    fn take_whole(
+        &mut self,
+        key: &RecordKey,
+        bytes: Vec<u8>,
+        spread: bool,
+        cx: &mut Context<'_>,
+    ) -> Option<(Id, Arc<Published>)> {
+        let owner = cx.members.find(key.hash)?.id();
+        let published = match &cx.config.shared_records {
+            Some(shared) => shared.read(key, bytes),
+            None => Published::read(key.stamp, bytes),
+        };
+        let Ok(published) = published else {
+            cx.counters.records_refused += 1;
+            return None;
+        };
+        if spread {
+            self.spread(key.hash, cx);
+        }
+        Some((owner, published))
+    }
+
+    /// A member has this record. If it is new, this node asks for it.
+    fn hear_of(
+        &mut self,
+        row: RecordRow,
+        from: Id,
+        spread: Spread,
+        outbox: &mut Outbox,
+        cx: &mut Context<'_>,
+    ) {
+        if !is_news(&row.key, cx) {
+            return;
+        }
+        match self.fetches.begin(row, from, spread == Spread::Yes, cx.now) {
+            Begin::Ask(question) => {
+                outbox.add_question(question);
+                super::tick_soon(cx);
+            }
+            Begin::UnderWay => {}
+            Begin::Full => {
+                self.had_no_room = true;
+                cx.counters.record_fetches_dropped += 1;
+            }
+        }
+    }
+
+    /// Asks again for what did not come.
+    pub(super) fn ask_again(&mut self, cx: &mut Context<'_>) {
+        let (again, given_up) = self.fetches.overdue(cx.now);
+        cx.counters.record_fetches_dropped += given_up;
+        let mut wanted = Vec::new();
+        for (to, question) in again {
+            if is_news(&question.key, cx) {
+                wanted.push((to, question));
+            } else {
+                self.fetches.end(question.key.hash);
+            }
+        }
+        wanted.sort_by_key(|(to, question)| (to.index, question.key.hash));
+        for to_one in wanted.chunk_by(|(one, _), (next, _)| one == next) {
+            let mut outbox = Outbox::new(MAX_ANSWER_DATAGRAMS, cx);
+            for &(_, question) in to_one {
+                outbox.add_question(question);
+            }
+            outbox.send(to_one[0].0, cx);
+        }
+    }
+
+    /// Sends what is asked for, as far as the limits go. The member asks again for the rest.
+    fn answer_questions(
+        &mut self,
+        questions: &[RecordQuestion],
+        to: Id,
+        addr: SocketAddr,
+        cx: &mut Context<'_>,
+    ) {
+        let mut outbox = Outbox::new(usize::MAX, cx);
+        for question in questions {
+            let hash = question.key.hash;
+            let Some(published) = self.published(hash, cx) else { continue };
+            let row = row(hash, &published);
+            if published.stamp > question.key.stamp {
+                outbox.add_offer(row);
+            }
+            if published.stamp != question.key.stamp {
+                continue;
+            }
+            for index in 0..fragments(row.len) {
+                if question.missing >> index & 1 == 0 {
+                    continue;
+                }
+                let Some(bytes) = published.fragment(index) else { continue };
+                if self.served.allow(addr, cx.now) {
+                    outbox.add_part(row, index, bytes);
+                } else {
+                    cx.counters.record_fragments_limited += 1;
+                }
+            }
+        }
+        outbox.send(to, cx);
+    }
+}
+
+/// Returns whether a record is new: of a member that is known, in its present session.
+fn is_news(key: &RecordKey, cx: &Context<'_>) -> bool {
+    let Some(entry) = cx.members.in_session(key.hash, key.stamp.session) else { return false };
+    entry.version() < key.stamp.version
+}
+
+fn row(hash: NameHash, published: &Published) -> RecordRow {
+    RecordRow { key: RecordKey { hash, stamp: published.stamp }, len: published.len() }
+}

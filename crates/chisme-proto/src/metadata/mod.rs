@@ -1,0 +1,177 @@
+//! Publishes the record of this node, and fetches those of others. A record holds tags and services.
+//!
+//! A change waits a moment for others like it. Then each node that learns of it forwards it to its neighbours, once.
+//! What is too long for one datagram is announced, and fetched (see `exchange`). Anti-entropy finds what was missed.
+
+mod exchange;
+mod fetch;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::context::{Context, Timer};
+use crate::limit::{Budget, Rate};
+use crate::types::NameHash;
+use crate::wire::{Published, Stamp, record_to_bytes};
+use crate::{Instant, Record, RecordEdit, RecordError, Usage};
+use fetch::Fetches;
+
+/// How long a change waits for further ones, and the minimum time between two versions.
+const COALESCE: Duration = Duration::from_millis(50);
+const PUBLISH_PERIOD: Duration = Duration::from_millis(200);
+
+/// How soon a record is forwarded, so that others travel with it; how often members are asked again.
+const FORWARD: Duration = Duration::from_millis(20);
+const TICK: Duration = Duration::from_millis(100);
+
+/// The limit of records that wait to be forwarded. Anti-entropy spreads the others.
+const MAX_UPDATES: usize = 1_024;
+
+/// Fragments sent to those who ask: to one address, and in all.
+const FRAGMENTS_TO_ONE: Rate = Rate { per_second: 400, burst: 128 };
+const FRAGMENTS: Rate = Rate { per_second: 1_000, burst: 500 };
+const MAX_FRAGMENT_SOURCES: usize = 1_024;
+
+#[derive(Debug)]
+pub(crate) struct Records {
+    /// This node's own record.
+    own: Arc<Record>,
+    /// The version of it that others may know.
+    published: Option<Arc<Published>>,
+    /// When the present one is published, if it is not.
+    publish_at: Option<Instant>,
+    last_published: Option<Instant>,
+    /// The records that wait to be forwarded, by the name hash of their member.
+    updates: BTreeSet<NameHash>,
+    fetches: Fetches,
+    /// Whether a record was not fetched since the last comparison, because there were too many.
+    had_no_room: bool,
+    served: Budget,
+}
+
+impl Records {
+    pub(crate) fn new(own: Record, now: Instant) -> Self {
+        Self {
+            publish_at: if own.is_empty() { None } else { Some(now) },
+            own: Arc::new(own),
+            published: None,
+            last_published: None,
+            updates: BTreeSet::new(),
+            fetches: Fetches::default(),
+            had_no_room: false,
+            served: Budget::new(FRAGMENTS_TO_ONE, MAX_FRAGMENT_SOURCES, FRAGMENTS, now),
+        }
+    }
+
+    pub(crate) fn own(&self) -> Arc<Record> {
+        Arc::clone(&self.own)
+    }
+
+    pub(crate) fn usage(&self) -> [Usage; 4] {
+        let [fetches, large_fetches] = self.fetches.usage();
+        [
+            Usage::new("record_updates", self.updates.len(), MAX_UPDATES),
+            fetches,
+            large_fetches,
+            self.served.usage("addresses_sent_records"),
+        ]
+    }
+
+    /// Changes the record of this node. Others hear of it after a moment, with what changes right after it.
+    /// Returns whether it is another record now.
+    pub(crate) fn edit(
+        &mut self,
+        edit: RecordEdit,
+        cx: &mut Context<'_>,
+    ) -> Result<bool, RecordError> {
+        let record = self.own.edited(edit)?;
+        if *self.own == record {
+            return Ok(false);
+        }
+        self.own = Arc::new(record);
+        if self.publish_at.is_none() {
+            let mut at = cx.now + COALESCE;
+            if let Some(last) = self.last_published {
+                at = at.max(last + PUBLISH_PERIOD);
+            }
+            self.publish_at = Some(at);
+            cx.timers.set_earlier(Timer::Records, at);
+        }
+        Ok(true)
+    }
+
+    /// The record of the settings is the first version.
+    pub(crate) fn start(&mut self, cx: &mut Context<'_>) {
+        if self.publish_at.is_some() {
+            cx.timers.set_earlier(Timer::Records, cx.now + COALESCE);
+        }
+    }
+
+    /// This node has another session. What it published in the last one is void.
+    pub(crate) fn restart(&mut self, cx: &mut Context<'_>) {
+        if let Some(published) = &self.published
+            && published.stamp.session != cx.me.session
+        {
+            self.publish_at.get_or_insert(cx.now);
+            cx.timers.set_earlier(Timer::Records, cx.now);
+        }
+    }
+
+    /// Publishes the record of this node if it has changed and the time has come. Returns what others may know of now.
+    pub(crate) fn publish(&mut self, cx: &mut Context<'_>) -> Option<Arc<Published>> {
+        if self.publish_at? > cx.now {
+            return None;
+        }
+        self.publish_at = None;
+        self.last_published = Some(cx.now);
+        let last_version = self.published.as_ref().map_or(0, |last| last.stamp.version);
+        let published = Arc::new(Published {
+            stamp: Stamp { session: cx.me.session, version: last_version + 1 },
+            record: Arc::clone(&self.own),
+            encoded: record_to_bytes(&self.own).into(),
+        });
+        self.published = Some(Arc::clone(&published));
+        cx.counters.records_published += 1;
+        self.spread(cx.me.hash, cx);
+        Some(published)
+    }
+
+    /// Sends a record to others, which send it on.
+    fn spread(&mut self, hash: NameHash, cx: &mut Context<'_>) {
+        if self.updates.len() < MAX_UPDATES {
+            self.updates.insert(hash);
+            tick_soon(cx);
+        }
+    }
+
+    /// Forwards records, and asks again for those that have not come.
+    pub(crate) fn due(&mut self, cx: &mut Context<'_>) {
+        self.forward(cx);
+        self.ask_again(cx);
+        if !self.updates.is_empty() {
+            tick_soon(cx);
+        }
+        if !self.fetches.is_empty() {
+            cx.timers.set_earlier(Timer::Records, cx.now + TICK);
+        }
+        if let Some(at) = self.publish_at {
+            cx.timers.set_earlier(Timer::Records, at);
+        }
+    }
+
+    /// Returns the record of a member that is up, or that of this node, as it was published.
+    fn published(&self, hash: NameHash, cx: &Context<'_>) -> Option<Arc<Published>> {
+        if hash == cx.me.hash {
+            return self.published.clone();
+        }
+        let entry = cx.members.find(hash)?;
+        if entry.is_up() { entry.record.clone() } else { None }
+    }
+}
+
+fn tick_soon(cx: &mut Context<'_>) {
+    cx.timers.set_earlier(Timer::Records, cx.now + FORWARD);
+}

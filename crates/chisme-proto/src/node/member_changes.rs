@@ -1,0 +1,178 @@
+//! Changes of the member table. All components hear of them.
+
+use std::net::SocketAddr;
+
+use super::{Components, Node};
+use crate::context::{Audience, Context, Spread, Timer};
+use crate::gossip::broadcast;
+use crate::join::reconnect;
+use crate::membership::{Id, StatusChange};
+use crate::types::Status;
+use crate::wire::Update;
+use crate::{Endpoints, Output};
+
+impl Node {
+    /// Applies an update that the filter has let through.
+    pub(super) fn take_update(&mut self, update: &Update, spread: Spread) -> Id {
+        let id = match self.members.find(update.hash()) {
+            Some(entry) => Id { session: update.session, index: entry.id().index },
+            None => self.members.insert(update.name.clone(), update.session, update.endpoints),
+        };
+        self.apply_update(id, update.status(), Some(update.endpoints), spread);
+        id
+    }
+
+    /// Changes the status of a member, and spreads the change.
+    pub(super) fn apply(&mut self, id: Id, status: Status) {
+        self.apply_update(id, status, None, Spread::Yes);
+    }
+
+    /// Changes the status of a member, unless what is known has precedence. The member table decides that. Then foca and the
+    /// other components follow.
+    fn apply_update(
+        &mut self,
+        id: Id,
+        status: Status,
+        endpoints: Option<Endpoints>,
+        spread: Spread,
+    ) {
+        if self.components.swim.is_full(self.members.places()) {
+            self.run(|components, cx| components.swim.restart(cx));
+        }
+        let Some(mut change) = self.members.apply(id, status, endpoints, self.now) else { return };
+        if !change.was_up && status.is_up() && self.members.up() > self.config.max_members {
+            self.note_over_limit();
+        }
+        let audience = match spread {
+            Spread::Yes => self.run(|_, cx| broadcast::audience(&change, cx)),
+            Spread::No => Audience::Nobody,
+        };
+        if let Some(member) = self.members.exactly(&id) {
+            let swim = &mut self.components.swim;
+            if change.was_up && change.changes_who_is_up && swim.may_keep(member) {
+                // Another process may have the name now.
+                swim.forget(id.index);
+            }
+            swim.apply(member, audience);
+            swim.limit_members(&self.members);
+        }
+        let events = std::mem::take(&mut change.events);
+        self.publish(events);
+        self.run(|components, cx| components.on_change(&change, cx));
+        self.forget_tombstones();
+    }
+
+    /// Counts a member beyond `max_members`, and tells the operator of the first one.
+    fn note_over_limit(&mut self) {
+        self.counters.members_over_limit += 1;
+        if self.counters.members_over_limit == 1 {
+            tracing::warn!(
+                max_members = self.config.max_members,
+                "the cluster has more members than max_members allows: set it higher, alike on all nodes"
+            );
+        }
+    }
+
+    /// Forgets the tombstones beyond the limit.
+    fn forget_tombstones(&mut self) {
+        while self.members.tombstones() > self.members.max_tombstones() {
+            let Some(id) = self.members.tombstone_to_forget() else { return };
+            self.remove_tombstone(id);
+        }
+    }
+
+    /// Forgets the members that have been down or left for a long time.
+    pub(super) fn forget_old_tombstones(&mut self) {
+        let mut old = Vec::new();
+        for entry in self.members.gone() {
+            let age = self.now.saturating_since(entry.since);
+            if age >= self.config.forget_after {
+                old.push(entry.id());
+            }
+        }
+        for id in old {
+            self.remove_tombstone(id);
+        }
+    }
+
+    fn remove_tombstone(&mut self, id: Id) {
+        let Some(entry) = self.members.exactly(&id) else { return };
+        let hash = entry.hash();
+        self.members.remove(id.index);
+        self.components.detector.forget(id.index);
+        self.components.transport.windows.forget(hash);
+        self.counters.tombstones_forgotten += 1;
+    }
+
+    /// A member has answered a question of this node, so no other member can have invented it.
+    pub(super) fn member_answered(&mut self, id: &Id) {
+        self.members.note_answer(id);
+        self.run(|components, cx| {
+            components.contacts.answered(cx);
+            components.detector.learn_kernel(id, cx);
+        });
+        self.end_probe_as_answered(id);
+    }
+
+    /// If foca probes this member, the probe has an answer.
+    pub(super) fn end_probe_as_answered(&mut self, id: &Id) {
+        let Some(member) = self.members.exactly(id) else { return };
+        if member.is_up() && self.components.swim.is_probing(member) {
+            self.components.swim.end_probe_as_answered(member);
+            self.timers.clear(Timer::Relays);
+        }
+    }
+
+    /// A member names all its endpoints.
+    pub(super) fn set_endpoints(&mut self, id: &Id, all: Endpoints) {
+        let events = self.members.set_endpoints(id, all, self.now);
+        self.publish(events);
+    }
+
+    /// A member answers at `path`. Sends what has waited for that.
+    pub(super) fn set_path(&mut self, id: Id, path: SocketAddr) {
+        let old_path = self.members.at(id.index).and_then(|entry| entry.path());
+        let may_not_last = self.members.set_path(&id, path);
+        if may_not_last {
+            let is_first = old_path.is_none();
+            let waits = self.run(|components, cx| components.paths.tell_later(id, is_first, cx));
+            if !waits {
+                self.tell_path(&id);
+            }
+        }
+        if old_path != Some(path) {
+            self.run(|components, cx| components.lifelines.path_found(&id, cx));
+        }
+        for bytes in self.components.paths.take_held(&id, self.now) {
+            self.output(Output::Transmit { to: path, bytes, question: None });
+        }
+    }
+
+    /// Tells users at which address a member answers.
+    pub(super) fn tell_path(&mut self, id: &Id) {
+        let events = self.members.tell_path(id, self.now);
+        self.publish(events);
+    }
+}
+
+impl Components {
+    /// Hands a change to the components that need it.
+    fn on_change(&mut self, change: &StatusChange, cx: &mut Context<'_>) {
+        self.detector.on_change(change, cx);
+        self.sync.on_change(change, cx);
+        self.gossip.on_change(change, cx);
+        self.messages.on_change(change, cx);
+        self.swim.set_timer(cx);
+        reconnect::on_change(change, cx);
+        let is_up = change.status.is_up();
+        let has_met_first = !change.was_up && is_up && cx.members.up() == 1;
+        let has_lost_last = change.was_up && !is_up && cx.members.up() == 0;
+        if has_met_first || has_lost_last {
+            self.join.schedule_seeds(cx);
+        }
+        if change.was_up && !is_up {
+            self.join.member_gone(cx);
+        }
+        self.lifelines.on_change(change, cx);
+    }
+}

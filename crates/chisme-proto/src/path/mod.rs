@@ -1,0 +1,3 @@
+//! How datagrams reach a member.
+
+pub(crate) mod validation;

@@ -1,0 +1,372 @@
+//! Finds the address at which a member answers this node: its path.
+//!
+//! Each question is an Echo with a token of its own, so an answer proves the address to which the question went, wherever
+//! the answer comes from (RFC 9000, section 8.2). An address that has not answered gets no datagrams for the member but
+//! such questions. So no member can make the others send to a victim. Like a Ping, a question tells a member that it is
+//! suspect or down here.
+//!
+//! There are four occasions to ask. The path is unknown ([`search`](Paths::search)), or a probe got no answer there
+//! ([`ask_elsewhere`](Paths::ask_elsewhere)). Datagrams come from another address ([`check_source`](Paths::check_source)).
+//! Or an address may work again that the member names before its path ([`try_better`](Paths::try_better)).
+
+use std::collections::{BTreeMap, VecDeque};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use rand::RngExt;
+
+use crate::context::{Context, Peer, Timer};
+use crate::limit::{Budget, OncePer, Rate};
+use crate::membership::{Entry, Id, Index};
+use crate::wire::{Body, Echo, Token};
+use crate::{Instant, MemberState, Session, Usage};
+
+/// The limit of questions that wait for an answer, and how long each waits.
+const MAX_ASKED: usize = 1_024;
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// The limit of searches for the path of a member, and of datagrams that wait for each path.
+const MAX_SEARCHES: usize = 256;
+const MAX_WAITING: usize = 2;
+
+/// The questions to one host at addresses that have not answered yet, and to all of them. A faulty member may invent thousands
+/// of members at the address of a victim.
+const UNPROVED_AT_ONE: Rate = Rate { per_second: 50, burst: 500 };
+const UNPROVED: Rate = Rate { per_second: 2_000, burst: 4_000 };
+
+/// The shortest time between two rounds of questions to a member without a path. Each round needs a caller. It is shorter than
+/// the longest pause between two Pings of the detector, or else a probe would ask only half as often.
+const ASK_AGAIN: Duration = Duration::from_millis(100);
+
+/// How long a datagram waits for the path of its member.
+const SEARCH: Duration = Duration::from_secs(1);
+
+/// How long the path may be silent before this node asks at another source address.
+const SILENT: Duration = Duration::from_millis(100);
+
+/// How often a member is asked because its datagrams come from another address than its path.
+const CHECK_SOURCE: Duration = Duration::from_millis(500);
+
+/// How long a source address counts at which a member has not answered.
+const SEEN: Duration = Duration::from_secs(60);
+
+/// How often a member is asked at an address that it names before its present path. NATs remember an idle flow for two minutes
+/// or three, and a flow to a place where the member is no more must end.
+const TRY_BETTER: Duration = Duration::from_secs(200);
+
+/// Before users hear of a new path, the member is asked so many times at the addresses that it names before that one.
+/// Otherwise each lost datagram could change what users see.
+const TRIES_BEFORE_TELLING: u8 = 5;
+const TRY_PERIOD: Duration = Duration::from_secs(1);
+
+/// The questions to members, and what waits for their answers.
+#[derive(Debug)]
+pub(crate) struct Paths {
+    /// The oldest question first.
+    asked: VecDeque<OpenEcho>,
+    searches: BTreeMap<Index, Search>,
+    checked_source: OncePer<Index>,
+    tried_better: OncePer<Index>,
+    unproved: Budget,
+    /// The members with a new path that users do not know yet. The one that is due first comes first.
+    untold: VecDeque<Untold>,
+}
+
+/// A new path that may not last.
+#[derive(Debug)]
+struct Untold {
+    member: Id,
+    at: Instant,
+    tries: u8,
+}
+
+/// A question to one address.
+#[derive(Debug)]
+struct OpenEcho {
+    token: Token,
+    member: Index,
+    session: Session,
+    addr: SocketAddr,
+    at: Instant,
+}
+
+/// The search for the path of a member.
+#[derive(Debug)]
+struct Search {
+    session: Session,
+    asked_at: Instant,
+    /// Whether the last questions have told the member that it is suspected.
+    tells_suspicion: bool,
+    /// Sealed datagrams, the oldest first.
+    datagrams: Vec<Vec<u8>>,
+}
+
+impl Paths {
+    pub(crate) fn new(now: Instant) -> Self {
+        Self {
+            asked: VecDeque::new(),
+            searches: BTreeMap::new(),
+            checked_source: OncePer::new(CHECK_SOURCE, MAX_ASKED),
+            tried_better: OncePer::new(TRY_BETTER, MAX_ASKED),
+            unproved: Budget::new(UNPROVED_AT_ONE, MAX_ASKED, UNPROVED, now),
+            untold: VecDeque::new(),
+        }
+    }
+
+    pub(crate) fn usage(&self) -> [Usage; 6] {
+        [
+            Usage::new("paths_asked", self.asked.len(), MAX_ASKED),
+            Usage::new("paths_searched", self.searches.len(), MAX_SEARCHES),
+            self.checked_source.usage("sources_checked"),
+            self.tried_better.usage("better_paths_tried"),
+            Usage::new("paths_untold", self.untold.len(), MAX_ASKED),
+            self.unproved.usage("hosts_asked"),
+        ]
+    }
+
+    /// Keeps a datagram until the path of the member is known, and searches the path.
+    pub(crate) fn hold(&mut self, to: &Id, datagram: Vec<u8>, cx: &mut Context<'_>) {
+        self.search(to, cx);
+        let Some(search) = self.searches.get_mut(&to.index) else { return };
+        if search.datagrams.len() >= MAX_WAITING {
+            search.datagrams.remove(0);
+        }
+        search.datagrams.push(datagram);
+    }
+
+    /// Asks a member without a path at the first address that it names. If that has not answered when this is called again,
+    /// asks at all its addresses.
+    pub(crate) fn search(&mut self, to: &Id, cx: &mut Context<'_>) {
+        let now = cx.now;
+        let Some(entry) = cx.members.at(to.index) else { return };
+        let is_suspect = entry.state() == MemberState::Suspect;
+        let mut datagrams = Vec::new();
+        let mut is_first = true;
+        if let Some(known) = self.searches.remove(&to.index) {
+            let age = now.saturating_since(known.asked_at);
+            let has_news = is_suspect && !known.tells_suspicion;
+            if known.session == to.session && age < ASK_AGAIN && !has_news {
+                self.searches.insert(to.index, known);
+                return;
+            }
+            if known.session == to.session && age < SEARCH {
+                datagrams = known.datagrams;
+                is_first = false;
+            }
+        }
+        if self.searches.len() >= MAX_SEARCHES {
+            self.searches.retain(|_, search| now.saturating_since(search.asked_at) < SEARCH);
+        }
+        if self.searches.len() >= MAX_SEARCHES {
+            return;
+        }
+        let search =
+            Search { session: to.session, asked_at: now, tells_suspicion: is_suspect, datagrams };
+        self.searches.insert(to.index, search);
+        let mut addrs = addresses(entry, cx);
+        if is_first {
+            // It nearly always answers there.
+            addrs.truncate(1);
+        }
+        self.send_echos(to, addrs, cx);
+    }
+
+    /// The path of a member is known. Returns the datagrams that have waited for it.
+    pub(crate) fn take_held(&mut self, member: &Id, now: Instant) -> Vec<Vec<u8>> {
+        let Some(search) = self.searches.remove(&member.index) else { return Vec::new() };
+        if search.session != member.session || now.saturating_since(search.asked_at) >= SEARCH {
+            return Vec::new();
+        }
+        search.datagrams
+    }
+
+    /// Asks a member that does not answer on its path at all its addresses. Does nothing if it has no other.
+    pub(crate) fn ask_elsewhere(&mut self, to: &Id, cx: &mut Context<'_>) {
+        let Some(entry) = cx.members.at(to.index) else { return };
+        if entry.path().is_none() {
+            return self.search(to, cx);
+        }
+        let all = addresses(entry, cx);
+        if all.iter().any(|addr| Some(*addr) != entry.path()) {
+            self.send_echos(to, all, cx);
+        }
+    }
+
+    /// A datagram of a member came from another address than its path. The path may be broken, or somebody may have
+    /// redirected the datagram. So this node first asks on the path. If the path is silent when the next such datagram
+    /// comes, it asks at both.
+    pub(crate) fn check_source(
+        &mut self,
+        member: &Id,
+        path: SocketAddr,
+        from: SocketAddr,
+        cx: &mut Context<'_>,
+    ) {
+        if let Some(age) = self.age_of_question(member, from, cx.now)
+            && age < SEARCH
+        {
+            return;
+        }
+        match self.age_of_question(member, path, cx.now) {
+            Some(age) if age < SILENT => {}
+            Some(age) if age < SEARCH => self.send_echos(member, vec![path, from], cx),
+            _ => {
+                if self.checked_source.allow(member.index, cx.now) {
+                    self.send_echos(member, vec![path], cx);
+                }
+            }
+        }
+    }
+
+    /// Returns how long the last question to a member at an address has waited for its answer.
+    fn age_of_question(&self, member: &Id, addr: SocketAddr, now: Instant) -> Option<Duration> {
+        let mut questions = self.asked.iter().rev();
+        let asked = questions.find(|asked| asked.member == member.index && asked.addr == addr)?;
+        Some(now.saturating_since(asked.at))
+    }
+
+    /// Users hear of the new path of a member, unless it answers at a better address in the next seconds. Returns false if
+    /// there is no room to wait for that.
+    ///
+    /// Users hear of the first path of a member after one try, because until then they know only what the member names.
+    pub(crate) fn tell_later(&mut self, member: Id, is_first: bool, cx: &mut Context<'_>) -> bool {
+        if self.untold.iter().any(|known| known.member == member) {
+            return true;
+        }
+        self.untold.retain(|known| known.member.index != member.index);
+        if self.untold.len() >= MAX_ASKED {
+            return false;
+        }
+        let tries = if is_first { TRIES_BEFORE_TELLING - 1 } else { 0 };
+        self.untold.push_front(Untold { member, at: cx.now, tries });
+        cx.timers.set_earlier(Timer::Paths, cx.now);
+        true
+    }
+
+    /// Asks members with a new path at their better addresses once more. Returns a member that has not answered there: users
+    /// hear of its path now. Others may be due, too, so call this again until it returns none.
+    pub(crate) fn due(&mut self, cx: &mut Context<'_>) -> Option<Id> {
+        while let Some(next) = self.untold.pop_front() {
+            if next.at > cx.now {
+                cx.timers.set(Timer::Paths, next.at);
+                self.untold.push_front(next);
+                return None;
+            }
+            if next.tries == TRIES_BEFORE_TELLING {
+                return Some(next.member);
+            }
+            self.ask_better(&next.member, cx);
+            let at = cx.now + TRY_PERIOD;
+            self.untold.push_back(Untold { at, tries: next.tries + 1, ..next });
+        }
+        None
+    }
+
+    /// Asks a member at the addresses that it names before its path, from time to time. They may work again.
+    pub(crate) fn try_better(&mut self, to: &Id, cx: &mut Context<'_>) {
+        let Some(entry) = cx.members.at(to.index) else { return };
+        let Some(path) = entry.path() else { return };
+        if entry.endpoints().rank(path) > 0 && self.tried_better.allow(to.index, cx.now) {
+            self.ask_better(to, cx);
+        }
+    }
+
+    fn ask_better(&mut self, to: &Id, cx: &mut Context<'_>) {
+        let Some(entry) = cx.members.at(to.index) else { return };
+        let Some(path) = entry.path() else { return };
+        let rank = entry.endpoints().rank(path);
+        let mut better = addresses(entry, cx);
+        better.retain(|addr| entry.endpoints().rank(*addr) < rank);
+        self.send_echos(to, better, cx);
+    }
+
+    /// Asks a member on its path, or where it may be. So it hears that it is down here.
+    pub(crate) fn ask_on_path(&mut self, to: &Id, cx: &mut Context<'_>) {
+        let Some(entry) = cx.members.at(to.index) else { return };
+        let mut addrs = addresses(entry, cx);
+        if entry.path().is_some() {
+            // It answers there, or where its last datagram came from.
+            let seen = entry.seen().map(|(addr, _)| addr);
+            addrs.retain(|addr| Some(*addr) == entry.path() || Some(*addr) == seen);
+        }
+        self.send_echos(to, addrs, cx);
+    }
+
+    /// Asks a member at these addresses.
+    fn send_echos(&mut self, to: &Id, addrs: Vec<SocketAddr>, cx: &mut Context<'_>) {
+        let Some(entry) = cx.members.at(to.index) else { return };
+        let to_exceed = entry.status.incarnation_to_exceed();
+        while let Some(oldest) = self.asked.front()
+            && cx.now.saturating_since(oldest.at) >= PATIENCE
+        {
+            self.asked.pop_front();
+        }
+        for addr in addrs {
+            if !cx.allows(addr) {
+                continue;
+            }
+            let host = SocketAddr::new(addr.ip(), 0);
+            if entry.path() != Some(addr) && !self.unproved.allow(host, cx.now) {
+                continue;
+            }
+            if self.asked.len() >= MAX_ASKED {
+                self.asked.pop_front();
+            }
+            let token = Token(cx.rng.random());
+            self.asked.push_back(OpenEcho {
+                token,
+                member: to.index,
+                session: to.session,
+                addr,
+                at: cx.now,
+            });
+            let echo = Echo { token, to: Some(addr), to_exceed };
+            cx.send(addr, to.session, Body::Echo(echo));
+        }
+    }
+
+    /// A process has answered an Echo. Returns the member and the address that are proved by it.
+    pub(crate) fn take_echo_reply(
+        &mut self,
+        peer: &Peer,
+        token: Token,
+        cx: &Context<'_>,
+    ) -> Option<(Id, SocketAddr)> {
+        let mut questions = self.asked.iter();
+        let place =
+            questions.position(|asked| asked.token == token && asked.session == peer.session)?;
+        let OpenEcho { member, addr, .. } = self.asked.remove(place)?;
+        // Another process may have the name by now.
+        let entry = cx.members.in_session(peer.hash, peer.session)?;
+        if entry.id().index != member {
+            return None;
+        }
+        let rank = entry.endpoints().rank(addr);
+        self.asked.retain(|other| {
+            if other.member != member || other.addr == addr {
+                // A later answer from the same address may refute a suspicion.
+                return true;
+            }
+            // Of the other addresses, only those count that the member names before this one.
+            entry.endpoints().rank(other.addr) < rank
+        });
+        Some((entry.id(), addr))
+    }
+}
+
+/// Returns all addresses at which a member may be: those that it names, where it has answered, and where it was seen.
+fn addresses(entry: &Entry, cx: &Context<'_>) -> Vec<SocketAddr> {
+    let mut all = cx.me.candidates(&entry.endpoints());
+    if let Some(path) = entry.path()
+        && !all.contains(&path)
+    {
+        all.push(path);
+    }
+    if let Some((source, at)) = entry.seen()
+        && cx.now.saturating_since(at) < SEEN
+        && !all.contains(&source)
+    {
+        all.push(source);
+    }
+    all
+}

@@ -1,0 +1,244 @@
+//! Changes the keys of all members, at the request of one of them.
+//!
+//! The node sends the change to each member until the member reports its keys. The node itself starts to seal with the new
+//! key last, because members that have not heard of the change must still understand it.
+//!
+//! Two members that change the keys at the same time could divide the cluster: each makes some others reject the key of
+//! the other one. So a member that is asked to accept a key, or to seal with it, refuses another key for a while, and
+//! no two new keys are accepted by all at the same time.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::Transport;
+use crate::context::{Context, Peer, Timer};
+use crate::membership::{Entry, Id, Members};
+use crate::types::NameHash;
+use crate::wire::{Body, KeyOrder, KeysBody};
+use crate::{Instant, KeyChange, KeyId, KeyReport, MemberKeys, Output, RequestId, Session, Usage};
+
+/// How often silent members are asked again, and how many times in all.
+const PERIOD: Duration = Duration::from_millis(200);
+const TRIES: u8 = 25;
+
+/// The limit of changes that wait for reports.
+const MAX_CHANGES: usize = 16;
+
+/// How long a member refuses other keys after a change. Longer than a change waits for reports, because the next step
+/// may follow.
+const HOLD: Duration = Duration::from_secs(6);
+
+/// How much longer a node waits before it asks for another key itself. Others may have heard of the last change later, by
+/// up to [`PERIOD`] times [`TRIES`].
+const MARGIN: Duration = Duration::from_secs(5);
+
+#[derive(Debug, Default)]
+pub(super) struct KeyChanges {
+    /// The changes that this node has asked the others for.
+    waiting: BTreeMap<RequestId, RequestedChange>,
+    /// The key of the last Accept, Seal or Only, and when that was.
+    held: Option<(KeyId, Instant)>,
+}
+
+/// A change that this node has asked the others for.
+#[derive(Debug)]
+struct RequestedChange {
+    order: KeyOrder,
+    tries: u8,
+    /// By name and session, because a member may have other keys after a restart.
+    reports: BTreeMap<(NameHash, Session), KeyReport>,
+}
+
+impl RequestedChange {
+    /// Sends the change to the members that have not reported. Returns false if there are none, or if they do not answer.
+    fn send(&mut self, request: RequestId, cx: &mut Context<'_>) -> bool {
+        let silent: Vec<Id> = self.silent(cx.members).map(Entry::id).collect();
+        if silent.is_empty() || self.tries == TRIES {
+            return false;
+        }
+        self.tries += 1;
+        for to in silent {
+            let order = self.order.clone();
+            cx.send_to(to, Body::Keys(KeysBody::Change { request, order }));
+        }
+        true
+    }
+
+    /// Returns the members that have not reported.
+    fn silent<'a>(&'a self, members: &'a Members) -> impl Iterator<Item = &'a Entry> {
+        let up = members.iter().filter(|entry| entry.is_up());
+        up.filter(|entry| !self.reports.contains_key(&process(entry)))
+    }
+}
+
+fn process(entry: &Entry) -> (NameHash, Session) {
+    (entry.hash(), entry.id().session)
+}
+
+impl KeyChanges {
+    pub(super) fn usage(&self) -> Usage {
+        Usage::new("key_changes", self.waiting.len(), MAX_CHANGES)
+    }
+
+    /// Notes a change to `key`. Returns false instead if the last change was to another key, less than `rest` ago.
+    fn try_hold(&mut self, key: KeyId, rest: Duration, now: Instant) -> bool {
+        if let Some((held, at)) = self.held
+            && held != key
+            && at + rest > now
+        {
+            return false;
+        }
+        self.held = Some((key, now));
+        true
+    }
+}
+
+impl Transport {
+    /// Asks all members for a change. Answers with [`Output::KeysChanged`].
+    pub(crate) fn change_keys(
+        &mut self,
+        request: RequestId,
+        change: KeyChange,
+        cx: &mut Context<'_>,
+    ) {
+        let refusal = Output::KeysChanged { request, members: Vec::new() };
+        let Some(order) = self.order_for(change) else { return cx.output(refusal) };
+        if self.key_changes.waiting.len() >= MAX_CHANGES {
+            return cx.output(refusal);
+        }
+        if !self.may_follow(&order, HOLD + MARGIN, cx) {
+            return cx.output(refusal);
+        }
+        let mut change = RequestedChange { order, tries: 0, reports: BTreeMap::new() };
+        let waits = change.send(request, cx);
+        self.key_changes.waiting.insert(request, change);
+        if waits {
+            cx.timers.set_earlier(Timer::KeyChanges, cx.now + PERIOD);
+        } else {
+            self.finish(request, cx);
+        }
+    }
+
+    /// Returns what members are asked to do. None if this node does not accept the key.
+    fn order_for(&self, change: KeyChange) -> Option<KeyOrder> {
+        Some(match change {
+            KeyChange::None => KeyOrder::Report,
+            KeyChange::Accept(cookie) => KeyOrder::Accept(cookie),
+            KeyChange::Share(id) => KeyOrder::Accept(self.keys.find(id)?.cookie.clone()),
+            KeyChange::Seal(id) => KeyOrder::Seal(self.keys.find(id)?.cookie.clone()),
+            KeyChange::Revoke(id) => KeyOrder::Revoke(id),
+            KeyChange::Only(id) => KeyOrder::Only(self.keys.find(id)?.cookie.clone()),
+        })
+    }
+
+    /// Sends each change to the members that have not reported since.
+    pub(crate) fn key_changes_due(&mut self, cx: &mut Context<'_>) {
+        let mut finished = Vec::new();
+        for (&request, change) in &mut self.key_changes.waiting {
+            if !change.send(request, cx) {
+                finished.push(request);
+            }
+        }
+        for request in finished {
+            self.finish(request, cx);
+        }
+        if !self.key_changes.waiting.is_empty() {
+            cx.timers.set(Timer::KeyChanges, cx.now + PERIOD);
+        }
+    }
+
+    /// Changes the keys of this node itself, and answers.
+    fn finish(&mut self, request: RequestId, cx: &mut Context<'_>) {
+        let Some(mut change) = self.key_changes.waiting.remove(&request) else { return };
+        self.carry_out(&change.order, cx);
+        let report = Some(self.key_report());
+        let mut members = vec![MemberKeys { name: cx.me.name.clone(), report }];
+        for entry in cx.members.iter().filter(|entry| entry.is_up()) {
+            let report = change.reports.remove(&process(entry));
+            members.push(MemberKeys { name: entry.name.clone(), report });
+        }
+        members.sort_by(|one, other| one.name.cmp(&other.name));
+        cx.output(Output::KeysChanged { request, members });
+    }
+
+    /// Carries out the order of a member, or takes the report of one.
+    pub(crate) fn take_keys(&mut self, peer: &Peer, body: KeysBody, cx: &mut Context<'_>) {
+        if cx.sender(peer).is_none() {
+            return;
+        }
+        match body {
+            KeysBody::Change { request, order } => {
+                if self.carry_out(&order, cx) {
+                    let by = &peer.sender.name;
+                    let seals = self.keys.id();
+                    let keys = self.keys.status().len();
+                    tracing::info!(%by, %seals, keys, "a member has changed the keys");
+                }
+                let report = KeysBody::Report { request, report: self.key_report() };
+                cx.send(peer.from, peer.session, Body::Keys(report));
+            }
+            KeysBody::Report { request, report } => {
+                let Some(change) = self.key_changes.waiting.get_mut(&request) else { return };
+                change.reports.insert((peer.hash, peer.session), report);
+                if change.silent(cx.members).next().is_none() {
+                    self.finish(request, cx);
+                }
+            }
+        }
+    }
+
+    /// Returns whether the last change allows this one, which is then the last. A revoked key is never accepted, so it does
+    /// not count as a change.
+    fn may_follow(&mut self, order: &KeyOrder, rest: Duration, cx: &Context<'_>) -> bool {
+        let (KeyOrder::Accept(cookie) | KeyOrder::Seal(cookie) | KeyOrder::Only(cookie)) = order
+        else {
+            return true;
+        };
+        let id = self.keys.replaced(cookie).id();
+        self.keys.find_revoked(id).is_some() || self.key_changes.try_hold(id, rest, cx.now)
+    }
+
+    /// Changes the keys of this node. Returns whether anything has changed.
+    fn carry_out(&mut self, order: &KeyOrder, cx: &mut Context<'_>) -> bool {
+        if !self.may_follow(order, HOLD, cx) {
+            return false;
+        }
+        let before = self.key_report();
+        match order {
+            KeyOrder::Report => {}
+            KeyOrder::Accept(cookie) => _ = self.keys.accept(cookie),
+            KeyOrder::Revoke(id) => self.keys.revoke(*id),
+            KeyOrder::Seal(cookie) | KeyOrder::Only(cookie) => {
+                let id = self.keys.accept(cookie);
+                self.seal_with(id, cx);
+                if matches!(order, KeyOrder::Only(_)) && self.keys.id() == id {
+                    self.keys.revoke_others();
+                }
+            }
+        }
+        self.key_report() != before
+    }
+
+    fn seal_with(&mut self, id: KeyId, cx: &mut Context<'_>) {
+        if self.keys.seal_with(id) {
+            let cookie = self.keys.primary().cookie.clone();
+            cx.output(Output::NewCookie { key: id, cookie });
+        }
+    }
+
+    /// A member has revoked the key with which this node seals. If others have used another one meanwhile, this node was
+    /// away when they changed to it, and follows them.
+    pub(crate) fn own_key_revoked(&mut self, cx: &mut Context<'_>) {
+        let refused = self.keys.id();
+        if let Some(id) = self.keys.last_used_by_others().map(|key| key.id) {
+            self.seal_with(id, cx);
+            // Answers to other Hellos may still come with the old key.
+            self.keys.revoke(refused);
+        }
+    }
+
+    fn key_report(&self) -> KeyReport {
+        let keys = self.keys.status().iter().map(|key| key.id).collect();
+        KeyReport { keys, saved: self.saved_key == Some(self.keys.id()) }
+    }
+}

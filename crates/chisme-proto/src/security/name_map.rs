@@ -1,0 +1,74 @@
+//! A map by name hash for the replay windows, which each datagram reads.
+//!
+//! The first bits of a hash choose a short, sorted list. So a search waits for memory twice, where a tree of thousands of
+//! senders waits at each level.
+
+use crate::types::NameHash;
+
+/// The bits of a hash that choose a list.
+const LIST_BITS: u32 = 8;
+
+#[derive(Debug)]
+pub(super) struct ByName<T> {
+    lists: Vec<Vec<(NameHash, T)>>,
+    len: usize,
+}
+
+impl<T> Default for ByName<T> {
+    fn default() -> Self {
+        let mut lists = Vec::new();
+        lists.resize_with(1 << LIST_BITS, Vec::new);
+        Self { lists, len: 0 }
+    }
+}
+
+impl<T> ByName<T> {
+    pub(super) const fn len(&self) -> usize {
+        self.len
+    }
+
+    pub(super) fn names(&self) -> impl Iterator<Item = NameHash> {
+        self.lists.iter().flatten().map(|(name, _)| *name)
+    }
+
+    pub(super) fn get(&self, name: NameHash) -> Option<&T> {
+        let list = &self.lists[list_of(name)];
+        let nth = search(list, name).ok()?;
+        Some(&list[nth].1)
+    }
+
+    pub(super) fn get_mut(&mut self, name: NameHash) -> Option<&mut T> {
+        let list = &mut self.lists[list_of(name)];
+        let nth = search(list, name).ok()?;
+        Some(&mut list[nth].1)
+    }
+
+    pub(super) fn insert(&mut self, name: NameHash, value: T) {
+        let list = &mut self.lists[list_of(name)];
+        match search(list, name) {
+            Ok(nth) => list[nth].1 = value,
+            Err(nth) => {
+                // Spare room in each list would double the memory.
+                list.reserve_exact(1);
+                list.insert(nth, (name, value));
+                self.len += 1;
+            }
+        }
+    }
+
+    pub(super) fn remove(&mut self, name: NameHash) -> Option<T> {
+        let list = &mut self.lists[list_of(name)];
+        let nth = search(list, name).ok()?;
+        self.len -= 1;
+        Some(list.remove(nth).1)
+    }
+}
+
+const fn list_of(name: NameHash) -> usize {
+    (name.high() >> (64 - LIST_BITS)) as usize
+}
+
+/// Returns where a name is in a list, or else where it belongs.
+fn search<T>(list: &[(NameHash, T)], name: NameHash) -> Result<usize, usize> {
+    list.binary_search_by_key(&name, |(known, _)| *known)
+}

@@ -1,0 +1,214 @@
+//! Limits the answers to senders that have not proved their address.
+//!
+//! A Hello names no receiver, so an attacker that records one can replay it to any node, from any
+//! source address. A replay must draw no second answer, and must not use up the answers of honest nodes:
+//!
+//! - A Hello says when it was sent. If that was less than [`RECENT`] ago, the node remembers its tag
+//!   until it is old, and ignores every copy.
+//! - An older Hello is a replay, or its sender has a wrong clock. These get a few answers a second,
+//!   from a budget of their own.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use crate::crypto::TAG_LEN;
+use crate::limit::{Budget, Rate};
+use crate::wire::Hello;
+use crate::{Instant, Usage};
+
+/// The tag of a datagram, which tells it from all others.
+type Tag = [u8; TAG_LEN];
+
+/// How far the clocks of two nodes may differ without consequences.
+const RECENT: Duration = Duration::from_secs(60);
+
+/// Answers per second, and at once.
+const TO_RECENT_HELLOS: Rate = Rate { per_second: 1_000, burst: 2_000 };
+const TO_OLD_HELLOS: Rate = Rate { per_second: 100, burst: 100 };
+const NOTICES: Rate = Rate { per_second: 100, burst: 100 };
+const TO_ONE_ADDRESS: Rate = Rate { per_second: 10, burst: 20 };
+
+/// The maximum number of addresses that have a limit of their own.
+const MAX_ADDRESSES: usize = 1_024;
+
+/// The datagram that asks for an answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AnswerClass {
+    /// A Hello that was sent less than [`RECENT`] ago.
+    RecentHello,
+    /// A Hello that is older, or comes from a node with a wrong clock.
+    OldHello,
+    /// A datagram of an outdated session.
+    Outdated,
+}
+
+/// The datagrams of each kind that were answered, and the limits of the answers. None can use up the limits of another
+/// kind, not even replays in the name of an honest address. They are in the order of [`AnswerClass`].
+#[derive(Debug)]
+pub(super) struct Answers([Answered; 3]);
+
+#[derive(Debug)]
+struct Answered {
+    tags: RecentTags,
+    budget: Budget,
+}
+
+impl Answers {
+    pub(super) fn new(now: Instant) -> Self {
+        Self([TO_RECENT_HELLOS, TO_OLD_HELLOS, NOTICES].map(|to_all| Answered {
+            tags: RecentTags::default(),
+            budget: Budget::new(TO_ONE_ADDRESS, MAX_ADDRESSES, to_all, now),
+        }))
+    }
+
+    /// Remembers the tag of a datagram. Returns false if the node remembers it already.
+    pub(super) fn is_first(&mut self, class: AnswerClass, tag: Tag, now: Instant) -> bool {
+        self.0[class as usize].tags.insert(tag, now)
+    }
+
+    /// Returns whether one more answer may go to `to`.
+    pub(super) fn may_answer(&mut self, class: AnswerClass, to: SocketAddr, now: Instant) -> bool {
+        self.0[class as usize].budget.allow(to, now)
+    }
+
+    /// Returns the usage of each collection.
+    pub(super) fn usage(&self) -> [Usage; 6] {
+        let [recent, old, outdated] = &self.0;
+        [
+            recent.tags.usage("recent_hellos"),
+            old.tags.usage("old_hellos"),
+            outdated.tags.usage("outdated_datagrams"),
+            recent.budget.usage("addresses_answered"),
+            old.budget.usage("addresses_answered_late"),
+            outdated.budget.usage("addresses_notified"),
+        ]
+    }
+}
+
+/// Classifies a Hello that is received at this time of day.
+pub(super) fn class_of(hello: &Hello, unix_millis: u64) -> AnswerClass {
+    class_at(unix_millis, hello.sent_at)
+}
+
+/// Classifies a Hello by the time of day at which its sender says that it was sent.
+fn class_at(unix_millis: u64, sent_at: u64) -> AnswerClass {
+    let is_recent = u128::from(unix_millis.abs_diff(sent_at)) <= RECENT.as_millis();
+    if is_recent { AnswerClass::RecentHello } else { AnswerClass::OldHello }
+}
+
+/// Tags of Hellos, in two sets: when the younger one is full or complete, it replaces the older one.
+#[derive(Debug, Default)]
+struct RecentTags {
+    young: BTreeSet<Tag>,
+    old: BTreeSet<Tag>,
+    /// When the younger set was begun.
+    since: Instant,
+}
+
+impl RecentTags {
+    /// The maximum number of tags in one set.
+    const MAX: usize = 16_384;
+
+    /// A Hello from a clock that is [`RECENT`] ahead stays recent for twice that time.
+    const KEPT: Duration = Duration::from_secs(2 * RECENT.as_secs());
+
+    fn insert(&mut self, tag: Tag, now: Instant) -> bool {
+        if self.young.len() >= Self::MAX || now - self.since >= Self::KEPT {
+            self.old = std::mem::take(&mut self.young);
+            self.since = now;
+        }
+        !self.old.contains(&tag) && self.young.insert(tag)
+    }
+
+    fn usage(&self, what: &'static str) -> Usage {
+        Usage::new(what, self.young.len() + self.old.len(), 2 * Self::MAX)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const START: u64 = 1_800_000_000_000;
+
+    fn at(seconds: u64) -> Instant {
+        Instant::from_nanos(seconds * 1_000_000_000)
+    }
+
+    fn answers() -> Answers {
+        Answers::new(at(0))
+    }
+
+    fn address(n: u16) -> SocketAddr {
+        ([10, 0, n.to_be_bytes()[0], n.to_be_bytes()[1]], 4747).into()
+    }
+
+    fn tag(n: usize) -> Tag {
+        (n as u128).to_be_bytes()
+    }
+
+    #[test]
+    fn hello_is_recent_for_a_minute() {
+        for (sent_after, received, expected) in [
+            (0, 0, AnswerClass::RecentHello),
+            (0, 60, AnswerClass::RecentHello),
+            (0, 61, AnswerClass::OldHello),
+            (60, 0, AnswerClass::RecentHello),
+            (61, 0, AnswerClass::OldHello),
+        ] {
+            let class = class_at(START + received * 1_000, START + sent_after * 1_000);
+            assert_eq!(class, expected, "sent at {sent_after} s, received at {received} s");
+        }
+    }
+
+    #[test]
+    fn recent_hello_is_remembered_until_old() {
+        let mut answers = answers();
+        let mut is_first =
+            |n, second| answers.is_first(AnswerClass::RecentHello, tag(n), at(second));
+        assert!(is_first(0, 100));
+        for second in (101..=220).step_by(7) {
+            assert!(is_first(usize::try_from(second).expect("small"), second));
+            assert!(!is_first(0, second), "{second} s");
+        }
+    }
+
+    #[test]
+    fn old_hellos_do_not_displace_recent_ones() {
+        let mut answers = answers();
+        assert!(answers.is_first(AnswerClass::RecentHello, tag(0), at(0)));
+        for n in 1..100_000 {
+            answers.is_first(AnswerClass::OldHello, tag(n), at(1));
+        }
+        assert!(!answers.is_first(AnswerClass::RecentHello, tag(0), at(1)));
+        assert!(!answers.usage().iter().any(Usage::is_over), "{:?}", answers.usage());
+    }
+
+    #[test]
+    fn old_hellos_leave_answers_for_recent_ones() {
+        let mut answers = answers();
+        let replays = (0..2_000).filter(|&n| {
+            let to = address(n);
+            answers.may_answer(AnswerClass::OldHello, to, at(0))
+        });
+        assert_eq!(replays.count(), 100);
+        let outdated = (0..2_000).filter(|&n| {
+            let to = address(n);
+            answers.may_answer(AnswerClass::Outdated, to, at(0))
+        });
+        assert_eq!(outdated.count(), 100);
+        let recent = (2_000..3_500)
+            .filter(|&n| answers.may_answer(AnswerClass::RecentHello, address(n), at(0)));
+        assert_eq!(recent.count(), 1_500, "more addresses than are counted one by one");
+    }
+
+    #[test]
+    fn spoofed_replays_do_not_use_up_answers() {
+        let mut answers = answers();
+        for _ in 0..100 {
+            answers.may_answer(AnswerClass::OldHello, address(1), at(0));
+        }
+        assert!(answers.may_answer(AnswerClass::RecentHello, address(1), at(0)));
+    }
+}

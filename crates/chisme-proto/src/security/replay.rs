@@ -1,0 +1,323 @@
+//! Replay windows: which datagrams of a sender have been seen (after RFC 4303, §3.4.3).
+//!
+//! One window per name and session, opened at first contact, for the present session of a name and
+//! the one that it replaces. Nothing here knows keys or sockets.
+
+use std::collections::VecDeque;
+
+use super::name_map::ByName;
+use crate::types::NameHash;
+use crate::wire::envelope::Sequence;
+use crate::{Session, Usage};
+
+/// The fewest names that have room, however small the cluster.
+const MIN_NAMES: usize = 1_024;
+
+/// The result of checking a datagram.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    Fresh,
+    /// Seen before.
+    Replayed,
+    /// Too old to tell, or somebody has forged a later number in this sender's name.
+    TooOld,
+    /// So far ahead of the latest number that only a handshake can show that it is not forged.
+    TooFar,
+    /// The session is over, or first has to prove itself by a handshake.
+    OlderSession,
+    /// There is no room for another name.
+    OverLimit,
+}
+
+/// The windows of all senders.
+#[derive(Debug, Default)]
+pub(crate) struct Windows {
+    senders: ByName<NameWindows>,
+    /// The newest session that was forgotten. Unknown names up to this session have to prove themselves.
+    floor: Option<Session>,
+    /// The most members that were ever up at one time.
+    most_live: usize,
+}
+
+/// The windows of one name: for its newest session, and for the one that it replaces.
+#[derive(Debug)]
+struct NameWindows {
+    newest: SessionWindow,
+    older: Option<Box<SessionWindow>>,
+}
+
+#[derive(Debug)]
+struct SessionWindow {
+    session: Session,
+    window: Window,
+}
+
+impl NameWindows {
+    fn window(&mut self, session: Session) -> Option<&mut Window> {
+        if self.newest.session == session {
+            return Some(&mut self.newest.window);
+        }
+        match &mut self.older {
+            Some(older) if older.session == session => Some(&mut older.window),
+            _ => None,
+        }
+    }
+
+    /// Opens a window for a session. The oldest of three goes. Its datagrams stay rejected, because
+    /// a newer session is known.
+    fn open(&mut self, session: Session, window: Window) {
+        let mut older = SessionWindow { session, window };
+        if session > self.newest.session {
+            std::mem::swap(&mut older, &mut self.newest);
+        }
+        self.older = Some(Box::new(older));
+    }
+}
+
+impl Windows {
+    /// Room is for four times the members that are up, at least 1,024 names. It stays when members have gone.
+    pub(crate) fn set_live(&mut self, live: usize) {
+        self.most_live = self.most_live.max(live);
+    }
+
+    fn room(&self) -> usize {
+        MIN_NAMES.max(4 * self.most_live)
+    }
+
+    pub(crate) fn usage(&self) -> Usage {
+        Usage::new("replay_windows", self.len(), self.room())
+    }
+
+    /// Notes a datagram. `is_proved` says that it echoes a nonce or a challenge of this node, so it cannot
+    /// be a replay. Then any session may open a window.
+    pub(crate) fn accept(
+        &mut self,
+        name: NameHash,
+        session: Session,
+        sequence: Sequence,
+        is_proved: bool,
+    ) -> Verdict {
+        if let Some(sender) = self.senders.get_mut(name)
+            && let Some(window) = sender.window(session)
+        {
+            return window.accept(sequence, is_proved);
+        }
+        if let Some(newest) = self.newest(name).or(self.floor)
+            && session <= newest
+            && !is_proved
+        {
+            return Verdict::OlderSession;
+        }
+        let is_full = self.len() >= self.room();
+        let mut window = Window::default();
+        let verdict = window.accept(sequence, is_proved);
+        match self.senders.get_mut(name) {
+            Some(sender) => sender.open(session, window),
+            None if is_full => return Verdict::OverLimit,
+            None => {
+                let newest = SessionWindow { session, window };
+                self.senders.insert(name, NameWindows { newest, older: None });
+            }
+        }
+        verdict
+    }
+
+    /// Notes that the sender has proved to be at this number now. A window that a forged number has
+    /// moved is moved back.
+    pub(crate) fn confirm(&mut self, name: NameHash, session: Session, sequence: Sequence) {
+        if let Some(sender) = self.senders.get_mut(name)
+            && let Some(window) = sender.window(session)
+        {
+            *window = Window::up_to(sequence);
+        }
+    }
+
+    /// Returns the newest session of a name that has a window.
+    pub(crate) fn newest(&self, name: NameHash) -> Option<Session> {
+        self.senders.get(name).map(|sender| sender.newest.session)
+    }
+
+    /// Forgets the windows of a name. What was recorded of its sessions stays refused.
+    pub(crate) fn forget(&mut self, name: NameHash) {
+        if let Some(sender) = self.senders.remove(name) {
+            self.floor = self.floor.max(Some(sender.newest.session));
+        }
+    }
+
+    /// Forgets the windows of all names but these.
+    pub(crate) fn keep_only(&mut self, wanted: impl Fn(NameHash) -> bool) {
+        let names = self.senders.names();
+        let unwanted: Vec<NameHash> = names.filter(|&name| !wanted(name)).collect();
+        for name in unwanted {
+            self.forget(name);
+        }
+    }
+
+    /// Returns the number of names with a window.
+    pub(crate) fn len(&self) -> usize {
+        self.senders.len()
+    }
+}
+
+/// A datagram may be overtaken by this many others of its sender and still be taken.
+const WINDOW: u64 = 1_024;
+
+/// The largest step that a sequence number may take without a handshake: a sender at 10 datagrams a
+/// second needs a day for it.
+const MAX_STEP: u64 = 1 << 20;
+
+/// The latest sequence numbers of one session that have been seen. Most pairs of members in a large cluster rarely talk
+/// to each other, so these are few.
+#[derive(Debug, Default)]
+struct Window {
+    highest: u64,
+    /// This number and all before it count as seen.
+    floor: u64,
+    /// The low bits of the others.
+    seen: VecDeque<u32>,
+}
+
+impl Window {
+    /// A window in which `number`, and every number before it, has been seen.
+    fn up_to(Sequence(number): Sequence) -> Self {
+        Self { highest: number, floor: number, seen: VecDeque::new() }
+    }
+
+    /// Notes a number.
+    fn accept(&mut self, Sequence(number): Sequence, is_proved: bool) -> Verdict {
+        if number == 0 || self.highest.saturating_sub(number) >= WINDOW {
+            return Verdict::TooOld;
+        }
+        let step = number.saturating_sub(self.highest);
+        if step > MAX_STEP && self.highest > 0 && !is_proved {
+            return Verdict::TooFar;
+        }
+        let low = number as u32;
+        if number <= self.floor || number <= self.highest && self.seen.contains(&low) {
+            return Verdict::Replayed;
+        }
+        self.highest = self.highest.max(number);
+        while let Some(&oldest) = self.seen.front() {
+            let age = (self.highest as u32).wrapping_sub(oldest);
+            if u64::from(age) < WINDOW {
+                break;
+            }
+            self.seen.pop_front();
+        }
+        self.seen.push_back(low);
+        Verdict::Fresh
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use proptest::prelude::{any, prop, proptest};
+
+    use super::*;
+    use crate::NodeName;
+
+    fn name(n: usize) -> NameHash {
+        NameHash::of(&NodeName::parse(&format!("n{n}@host")).expect("valid"))
+    }
+
+    const fn session(n: u64) -> Session {
+        Session::from_u64(n)
+    }
+
+    proptest! {
+        #[test]
+        fn replay_window_accepts_each_number_once(
+            steps in prop::collection::vec((0_u64..3_000, any::<bool>()), 1..400)
+        ) {
+            let mut windows = Windows::default();
+            let mut model = BTreeSet::new();
+            let mut highest = 0;
+            for (number, proven) in steps {
+                let verdict = windows.accept(name(1), session(1), Sequence(number), proven);
+                let too_old = number == 0 || number + WINDOW <= highest;
+                let expected = match too_old {
+                    true => Verdict::TooOld,
+                    false if model.insert(number) => Verdict::Fresh,
+                    false => Verdict::Replayed,
+                };
+                highest = highest.max(number);
+                assert_eq!(verdict, expected, "{number}");
+            }
+        }
+    }
+
+    #[test]
+    fn older_session_needs_a_proof() {
+        let mut windows = Windows::default();
+        let mut accept = |s, n, proven| windows.accept(name(1), session(s), Sequence(n), proven);
+        assert_eq!(accept(5, 1, false), Verdict::Fresh);
+        assert_eq!(accept(4, 1, false), Verdict::OlderSession);
+        assert_eq!(accept(4, 1, true), Verdict::Fresh);
+        assert_eq!(accept(4, 1, true), Verdict::Replayed, "proven or not");
+        assert_eq!(accept(6, 1, false), Verdict::Fresh, "pushes out session 4");
+        assert_eq!(accept(4, 2, false), Verdict::OlderSession);
+        assert_eq!(accept(5, 2, false), Verdict::Fresh);
+    }
+
+    #[test]
+    fn forgotten_session_stays_refused() {
+        let mut windows = Windows::default();
+        let many = 3 * MIN_NAMES;
+        for n in 0..many {
+            windows.accept(name(n), session(10 + n as u64), Sequence(1), false);
+            windows.forget(name(n));
+        }
+        assert_eq!(windows.len(), 0);
+        for n in 0..many {
+            let replay = windows.accept(name(n), session(10 + n as u64), Sequence(1), false);
+            assert_eq!(replay, Verdict::OlderSession, "{n}");
+        }
+        let newcomer = name(many);
+        assert_eq!(windows.accept(newcomer, session(9), Sequence(1), true), Verdict::Fresh);
+    }
+
+    #[test]
+    fn largest_sequence_numbers_are_handled() {
+        let mut windows = Windows::default();
+        let mut accept = |n| windows.accept(name(1), session(1), Sequence(n), false);
+        assert_eq!(accept(u64::MAX), Verdict::Fresh);
+        assert_eq!(accept(u64::MAX), Verdict::Replayed);
+        assert_eq!(accept(u64::MAX - 1), Verdict::Fresh);
+        assert_eq!(accept(1), Verdict::TooOld);
+    }
+
+    #[test]
+    fn large_step_needs_a_handshake() {
+        let mut windows = Windows::default();
+        let accept =
+            |windows: &mut Windows, n| windows.accept(name(1), session(1), Sequence(n), false);
+        assert_eq!(accept(&mut windows, 7), Verdict::Fresh);
+        assert_eq!(accept(&mut windows, 8 + MAX_STEP), Verdict::TooFar);
+        let mut proven = Windows::default();
+        proven.accept(name(1), session(1), Sequence(7), false);
+        let far = proven.accept(name(1), session(1), Sequence(9 + MAX_STEP), true);
+        assert_eq!(far, Verdict::Fresh, "a Proof echoes a challenge, so it is no forgery");
+        assert_eq!(accept(&mut windows, 8), Verdict::Fresh, "the window has not moved");
+        assert_eq!(accept(&mut windows, 8 + MAX_STEP), Verdict::Fresh);
+        assert_eq!(accept(&mut windows, 9), Verdict::TooOld);
+        windows.confirm(name(1), session(1), Sequence(10));
+        let replayed = (1..=10).all(|n| accept(&mut windows, n) == Verdict::Replayed);
+        assert!(replayed, "what was sent before the handshake may be a replay");
+        assert_eq!(accept(&mut windows, 11), Verdict::Fresh);
+    }
+
+    #[test]
+    fn newcomers_are_rejected_when_table_is_full() {
+        let mut windows = Windows::default();
+        for n in 0..MIN_NAMES {
+            windows.accept(name(n), session(1), Sequence(1), false);
+        }
+        let late =
+            |windows: &mut Windows| windows.accept(name(MIN_NAMES), session(1), Sequence(1), true);
+        assert_eq!(late(&mut windows), Verdict::OverLimit);
+        windows.set_live(MIN_NAMES);
+        assert_eq!(late(&mut windows), Verdict::Fresh);
+    }
+}

@@ -1,0 +1,198 @@
+//! Digests of the member table. Two nodes that know the same have the same digests.
+//!
+//! The digest of several members is the sum of their digests, so their order does not matter. Only members that are up count.
+//! Healthy nodes may differ in suspicions, incarnations and tombstones, so these do not count.
+//!
+//! To find out which members differ, two nodes compare the digests of buckets. A bucket holds the members whose name hashes
+//! begin with the same bits. A larger cluster has more buckets with shorter digests. Together they always take 512 bytes.
+//! PROTOCOL.md has the formulas under "Sections".
+
+use super::NameHash;
+use crate::Session;
+
+/// The bytes that the digests of all buckets take in a datagram.
+pub(crate) const SHORT_BYTES: usize = 512;
+
+/// The fewest and the most buckets.
+const FEWEST: usize = 64;
+pub(crate) const MOST: usize = FEWEST << FINEST;
+
+/// The highest [`Fineness`].
+const FINEST: u8 = 3;
+
+/// The limit of members in one bucket, on average. It holds for up to 8,192 members.
+const PER_BUCKET: usize = 16;
+
+/// The digest of several members.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Digest(u64);
+
+impl Digest {
+    /// Adds a member, with the version of its record that is known.
+    pub(crate) const fn add(&mut self, hash: NameHash, session: Session, version: u64) {
+        self.0 = self.0.wrapping_add(of_member(hash, session, version));
+    }
+
+    /// Takes out a member that was added like this.
+    const fn subtract(&mut self, hash: NameHash, session: Session, version: u64) {
+        self.0 = self.0.wrapping_sub(of_member(hash, session, version));
+    }
+
+    pub(crate) const fn to_u64(self) -> u64 {
+        self.0
+    }
+
+    /// Returns a digest of this digest and `salt`. What travels is its first bytes.
+    const fn shortened(self, salt: u16) -> [u8; 8] {
+        mix(self.0 ^ mix(salt as u64)).to_be_bytes()
+    }
+}
+
+/// The digests of a member table: that of all members, and that of each bucket.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Digests {
+    pub(crate) all: Digest,
+    buckets: [Digest; MOST],
+}
+
+impl Default for Digests {
+    fn default() -> Self {
+        Self { all: Digest::default(), buckets: [Digest::default(); MOST] }
+    }
+}
+
+impl Digests {
+    /// Adds a member, with the version of its record that is known.
+    pub(crate) const fn add(&mut self, hash: NameHash, session: Session, version: u64) {
+        self.all.add(hash, session, version);
+        self.buckets[FINEST_OF_ALL.bucket(hash.high())].add(hash, session, version);
+    }
+
+    /// Takes out a member that was added like this.
+    pub(crate) const fn subtract(&mut self, hash: NameHash, session: Session, version: u64) {
+        self.all.subtract(hash, session, version);
+        self.buckets[FINEST_OF_ALL.bucket(hash.high())].subtract(hash, session, version);
+    }
+
+    /// Returns the digests as they travel. The salt should be random: two different digests may look equal, but not with every
+    /// salt.
+    pub(crate) fn shortened(&self, fineness: Fineness, salt: u16) -> ShortDigests {
+        let mut bytes = [0; SHORT_BYTES];
+        let finest_in_one = MOST / fineness.buckets();
+        let each = SHORT_BYTES / fineness.buckets();
+        for n in 0..fineness.buckets() {
+            let mut bucket = Digest::default();
+            for finest in &self.buckets[n * finest_in_one..][..finest_in_one] {
+                bucket.0 = bucket.0.wrapping_add(finest.0);
+            }
+            bytes[n * each..][..each].copy_from_slice(&bucket.shortened(salt)[..each]);
+        }
+        ShortDigests { fineness, salt, bytes }
+    }
+
+    /// Returns the buckets that differ from those of another node.
+    pub(crate) fn differences(&self, theirs: &ShortDigests) -> BucketSet {
+        let ours = self.shortened(theirs.fineness, theirs.salt);
+        let each = SHORT_BYTES / theirs.fineness.buckets();
+        let mut differ = BucketSet { fineness: theirs.fineness, ..BucketSet::default() };
+        let pairs = ours.bytes.chunks(each).zip(theirs.bytes.chunks(each));
+        for (n, (ours, theirs)) in pairs.enumerate() {
+            if ours != theirs {
+                differ.words[n / 64] |= 1 << (n % 64);
+            }
+        }
+        differ
+    }
+}
+
+/// The digests of all buckets, as they travel.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ShortDigests {
+    pub(crate) fineness: Fineness,
+    pub(crate) salt: u16,
+    pub(crate) bytes: [u8; SHORT_BYTES],
+}
+
+/// How many buckets there are: 64, or 128, 256 or 512.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Fineness(u8);
+
+const FINEST_OF_ALL: Fineness = Fineness(FINEST);
+
+impl Fineness {
+    /// Returns how fine the buckets of a cluster with so many members should be.
+    pub(crate) const fn for_members(members: usize) -> Self {
+        let mut fineness = Self(0);
+        while fineness.0 < FINEST && fineness.buckets() * PER_BUCKET < members {
+            fineness.0 += 1;
+        }
+        fineness
+    }
+
+    pub(crate) const fn to_u8(self) -> u8 {
+        self.0
+    }
+
+    pub(crate) const fn from_u8(number: u8) -> Option<Self> {
+        if number <= FINEST { Some(Self(number)) } else { None }
+    }
+
+    const fn buckets(self) -> usize {
+        FEWEST << self.0
+    }
+
+    /// Returns the bucket of a name by the first half of its hash.
+    const fn bucket(self, high: u64) -> usize {
+        (high >> (58 - self.0)) as usize
+    }
+}
+
+/// Some of the buckets.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct BucketSet {
+    fineness: Fineness,
+    /// One bit for each bucket, the lowest of the first word for bucket 0.
+    words: [u64; MOST / 64],
+}
+
+impl BucketSet {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.words == [0; MOST / 64]
+    }
+
+    /// Returns whether the bucket of a name belongs to the set, by the first half of its hash.
+    pub(crate) const fn contains(&self, high: u64) -> bool {
+        let n = self.fineness.bucket(high);
+        self.words[n / 64] >> (n % 64) & 1 == 1
+    }
+
+    /// Returns the words that have a bit for a bucket. There are 1, 2, 4 or 8.
+    pub(crate) fn words(&self) -> &[u64] {
+        &self.words[..self.fineness.buckets() / 64]
+    }
+
+    /// Returns the set that has these words; none if their number is not possible.
+    pub(crate) fn from_words(words: &[u64]) -> Option<Self> {
+        if !words.len().is_power_of_two() {
+            return None;
+        }
+        let fineness = Fineness::from_u8(u8::try_from(words.len().ilog2()).ok()?)?;
+        let mut set = Self { fineness, ..Self::default() };
+        set.words[..words.len()].copy_from_slice(words);
+        Some(set)
+    }
+}
+
+/// Returns the digest of one member, with one version of its record. Only members send digests, so it protects
+/// against chance, not against forgery.
+const fn of_member(hash: NameHash, session: Session, version: u64) -> u64 {
+    mix(mix(mix(hash.high()) ^ session.to_u64()) ^ version)
+}
+
+/// The finaliser of SplitMix64 (Steele, Lea, Flood 2014, figure 16).
+const fn mix(word: u64) -> u64 {
+    let word = word.wrapping_add(0x9e37_79b9_7f4a_7c15);
+    let word = (word ^ (word >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    let word = (word ^ (word >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    word ^ (word >> 31)
+}

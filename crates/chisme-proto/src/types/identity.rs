@@ -1,0 +1,70 @@
+//! The identity of a member: its name, its session and its endpoints.
+
+use std::fmt;
+
+use super::{Endpoints, NodeName};
+
+/// The identity of a node: of this one at its start, or of a member that somebody vouches for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Identity {
+    /// Its name, unique in its cluster.
+    pub name: NodeName,
+    /// New for every start of the process, and growing: see [`Session::new`].
+    pub session: Session,
+    /// Where the others reach it; may be empty if [`Config::endpoint_is_guess`](crate::Config::endpoint_is_guess) is set.
+    pub endpoints: Endpoints,
+}
+
+/// One run of a process: new at every start, greater than those before it.
+///
+/// The upper 42 bits are the Unix time of the start in milliseconds, the lower 22 are random.
+/// Zero stands for "not known yet".
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Session(u64);
+
+const RANDOM_BITS: u32 = 22;
+const RANDOM_MASK: u64 = (1 << RANDOM_BITS) - 1;
+
+impl Session {
+    pub(crate) const NONE: Self = Self::from_u64(0);
+
+    /// Returns a session that starts at `unix_millis`, with these random bits. 42 bits of the time are used, until the year
+    /// 2109, and 22 random bits.
+    pub const fn new(unix_millis: u64, random: u32) -> Self {
+        let session = (unix_millis << RANDOM_BITS) | (random as u64 & RANDOM_MASK);
+        // Zero has a meaning of its own.
+        Self::from_u64(if session == 0 { 1 } else { session })
+    }
+
+    /// Returns the Unix time of the start, in milliseconds.
+    pub const fn unix_millis(self) -> u64 {
+        self.to_u64() >> RANDOM_BITS
+    }
+
+    /// Returns a session greater than `self`, one millisecond later.
+    pub(crate) const fn above(self, random: u32) -> Self {
+        Self::new(self.unix_millis() + 1, random)
+    }
+
+    /// Returns the session as one number, as datagrams have it.
+    pub const fn to_u64(self) -> u64 {
+        self.0
+    }
+
+    /// Returns the session of a number from [`to_u64`](Self::to_u64).
+    pub const fn from_u64(session: u64) -> Self {
+        Self(session)
+    }
+}
+
+impl fmt::Debug for Session {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:x}", self.to_u64())
+    }
+}
+
+impl fmt::Display for Session {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:x}", self.to_u64())
+    }
+}

@@ -1,0 +1,329 @@
+//! A record: tags and services, and how its owner changes it.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, LazyLock};
+
+use crate::wire::record_to_bytes;
+use crate::{UnknownName, numbered};
+
+/// The longest encoding of a record, in bytes.
+pub const MAX_RECORD_BYTES: usize = 16 * 1024;
+
+/// The longest key of a tag or of a service's metadata, in bytes.
+pub const MAX_KEY_BYTES: usize = 128;
+
+/// The longest value of a tag or of a service's metadata, in bytes.
+pub const MAX_VALUE_BYTES: usize = 4_096;
+
+/// The longest name of a service, in bytes.
+pub const MAX_SERVICE_NAME_BYTES: usize = 128;
+
+/// The longest version text of a service, in bytes.
+pub const MAX_SERVICE_VERSION_BYTES: usize = 128;
+
+/// The record of a member: its tags, and the services that it offers.
+///
+/// Only its owner changes it. Others see it while the member is up. The last version counts.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Record {
+    /// Free text by key.
+    pub tags: BTreeMap<String, String>,
+    /// The services by name.
+    pub services: BTreeMap<String, Service>,
+}
+
+/// One service that a member offers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Service {
+    /// Its name, one of a kind on its member: ASCII letters, digits, `_`, `-`, `.` and `/`.
+    pub name: String,
+    /// Free text, such as `2.3.1`; may be empty.
+    pub version: String,
+    /// Where it listens, at the member's address; 0 if it has no port.
+    pub port: u16,
+    /// Whether it can be used.
+    pub status: ServiceStatus,
+    /// How often weighted selection takes it, compared with others; 0 is never.
+    pub weight: u16,
+    /// Free text by key.
+    pub metadata: BTreeMap<String, String>,
+}
+
+impl Service {
+    /// Returns a service that runs, with weight 1, and without version and metadata. Port 0 means that it has no port.
+    pub fn new(name: &str, port: u16) -> Self {
+        Self {
+            name: name.to_owned(),
+            version: String::new(),
+            port,
+            status: ServiceStatus::Running,
+            weight: 1,
+            metadata: BTreeMap::new(),
+        }
+    }
+
+    /// Sets the version, a free text of at most [`MAX_SERVICE_VERSION_BYTES`].
+    #[must_use]
+    pub fn version(mut self, version: &str) -> Self {
+        version.clone_into(&mut self.version);
+        self
+    }
+
+    /// Sets the status.
+    #[must_use]
+    pub fn status(mut self, status: ServiceStatus) -> Self {
+        self.status = status;
+        self
+    }
+
+    /// Sets the weight. A service with weight 0 is never chosen.
+    #[must_use]
+    pub const fn weight(mut self, weight: u16) -> Self {
+        self.weight = weight;
+        self
+    }
+
+    /// Adds an entry of metadata, or changes its value.
+    #[must_use]
+    pub fn metadata(mut self, key: &str, value: &str) -> Self {
+        self.metadata.insert(key.to_owned(), value.to_owned());
+        self
+    }
+
+    fn check(&self) -> Result<(), RecordError> {
+        if self.name.is_empty() {
+            return Err(RecordError::Empty { what: "name of a service" });
+        }
+        check_length("name of a service", &self.name, MAX_SERVICE_NAME_BYTES)?;
+        for character in self.name.chars() {
+            if !character.is_ascii_alphanumeric() && !"_-./".contains(character) {
+                return Err(RecordError::ServiceName { name: self.name.clone(), character });
+            }
+        }
+        check_length("version of a service", &self.version, MAX_SERVICE_VERSION_BYTES)?;
+        check_map("metadata key", &self.metadata)
+    }
+}
+
+numbered! {
+    /// Whether a service can be used. Only [`Running`](Self::Running) ones are routed to.
+    #[derive(Default)]
+    #[non_exhaustive]
+    pub enum ServiceStatus {
+        /// Not ready yet.
+        Starting = 0 "starting",
+        /// Takes work.
+        #[default]
+        Running = 1 "running",
+        /// Finishes what it has and takes nothing new.
+        Draining = 2 "draining",
+        /// Takes nothing for a while.
+        Paused = 3 "paused",
+        /// Takes nothing, because a health check has failed.
+        Failing = 4 "failing",
+    }
+}
+
+/// Why a record cannot be changed in this way. Nothing has changed then.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum RecordError {
+    /// The whole would be longer than others take.
+    #[error(
+        "the record would have {bytes} bytes, and may have {limit}: remove tags, or keep the \
+         data elsewhere and publish where it is",
+        limit = MAX_RECORD_BYTES
+    )]
+    TooLarge {
+        /// Its length, encoded.
+        bytes: usize,
+    },
+    /// A key or a name of nothing.
+    #[error("a {what} may not be empty")]
+    Empty {
+        /// The kind of text, such as a tag's key.
+        what: &'static str,
+    },
+    /// Longer than its limit.
+    #[error("a {what} may have {limit} bytes, this one has {len}: {start:?}...")]
+    TooLong {
+        /// The kind of text, such as a tag's key.
+        what: &'static str,
+        /// How it begins.
+        start: String,
+        /// Its length in bytes.
+        len: usize,
+        /// The limit in bytes.
+        limit: usize,
+    },
+    /// A key with a character that would not survive a command line.
+    #[error("{text:?} is no {what}: {character:?} is not allowed in it")]
+    Character {
+        /// The kind of text, such as a tag's key.
+        what: &'static str,
+        /// The text.
+        text: String,
+        /// The first character that is not allowed.
+        character: char,
+    },
+    /// A name that services do not have.
+    #[error(
+        "{name:?} is no name of a service: {character:?} is not allowed (letters, digits, '_', '-', '.' and '/' are)"
+    )]
+    ServiceName {
+        /// The rejected value.
+        name: String,
+        /// The first character that is not allowed.
+        character: char,
+    },
+    /// There is no such status.
+    #[error("the status of a service: {0}")]
+    Status(#[from] UnknownName),
+    /// The name is in use on this node.
+    #[error("this node has registered a service {0:?} already: deregister it first, or change it")]
+    AlreadyRegistered(String),
+    /// There is no such service.
+    #[error("this node has not registered a service {0:?}")]
+    NotRegistered(String),
+}
+
+/// A change of a node's own record.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RecordEdit {
+    /// Replaces the whole record.
+    Replace(Record),
+    /// Replaces all tags.
+    SetTags(BTreeMap<String, String>),
+    /// Adds these tags, or changes their values.
+    MergeTags(BTreeMap<String, String>),
+    /// Removes the tags with these keys, as far as there are any.
+    RemoveTags(Vec<String>),
+    /// Adds a service that is not registered yet.
+    Register(Service),
+    /// Adds a service, or replaces the one of its name.
+    Put(Service),
+    /// Changes the status of a service.
+    SetStatus {
+        /// The name of the service.
+        name: String,
+        /// Its new status.
+        status: ServiceStatus,
+    },
+    /// Removes a service.
+    Deregister(String),
+    /// Makes all of these changes, one after another. If one of them fails, or the result breaks a limit, makes none.
+    All(Vec<Self>),
+}
+
+impl Record {
+    /// Returns whether it has neither tags nor services.
+    pub fn is_empty(&self) -> bool {
+        self.tags.is_empty() && self.services.is_empty()
+    }
+
+    /// Returns the empty record, which all members without tags and services share.
+    pub fn nothing() -> Arc<Self> {
+        static NOTHING: LazyLock<Arc<Record>> = LazyLock::new(Arc::default);
+        Arc::clone(&NOTHING)
+    }
+
+    /// Replaces all tags.
+    #[must_use]
+    pub fn with_tags(mut self, tags: BTreeMap<String, String>) -> Self {
+        self.tags = tags;
+        self
+    }
+
+    /// Adds a service, or replaces the one of its name.
+    #[must_use]
+    pub fn with_service(mut self, service: Service) -> Self {
+        self.services.insert(service.name.clone(), service);
+        self
+    }
+
+    /// Returns the length of the encoded record, in bytes. The limit is [`MAX_RECORD_BYTES`].
+    pub fn encoded_len(&self) -> usize {
+        record_to_bytes(self).len()
+    }
+
+    /// Checks every name, key and value, and the length of the whole.
+    ///
+    /// # Errors
+    /// [`RecordError`] quotes what is wrong, and names the limit.
+    pub fn check(&self) -> Result<(), RecordError> {
+        check_map("tag", &self.tags)?;
+        for (name, service) in &self.services {
+            if *name != service.name {
+                return Err(RecordError::NotRegistered(name.clone()));
+            }
+            service.check()?;
+        }
+        let bytes = self.encoded_len();
+        if bytes > MAX_RECORD_BYTES { Err(RecordError::TooLarge { bytes }) } else { Ok(()) }
+    }
+
+    /// Returns the record after a change.
+    ///
+    /// # Errors
+    /// [`RecordError`] if the change asks for what is not there, or its result breaks a limit.
+    pub fn edited(&self, edit: RecordEdit) -> Result<Self, RecordError> {
+        let mut record = self.clone();
+        record.edit(edit)?;
+        record.check()?;
+        Ok(record)
+    }
+
+    /// Makes a change without a check of the limits.
+    fn edit(&mut self, edit: RecordEdit) -> Result<(), RecordError> {
+        match edit {
+            RecordEdit::Replace(other) => *self = other,
+            RecordEdit::SetTags(tags) => self.tags = tags,
+            RecordEdit::MergeTags(tags) => self.tags.extend(tags),
+            RecordEdit::RemoveTags(keys) => self.tags.retain(|key, _| !keys.contains(key)),
+            RecordEdit::Register(service) if self.services.contains_key(&service.name) => {
+                return Err(RecordError::AlreadyRegistered(service.name));
+            }
+            RecordEdit::Register(service) | RecordEdit::Put(service) => {
+                self.services.insert(service.name.clone(), service);
+            }
+            RecordEdit::SetStatus { name, status } => {
+                let service = self.services.get_mut(&name);
+                service.ok_or(RecordError::NotRegistered(name))?.status = status;
+            }
+            RecordEdit::Deregister(name) => {
+                let removed = self.services.remove(&name);
+                removed.map(drop).ok_or(RecordError::NotRegistered(name))?;
+            }
+            RecordEdit::All(edits) => edits.into_iter().try_for_each(|edit| self.edit(edit))?,
+        }
+        Ok(())
+    }
+}
+
+fn check_map(what: &'static str, map: &BTreeMap<String, String>) -> Result<(), RecordError> {
+    for (key, value) in map {
+        if key.is_empty() {
+            return Err(RecordError::Empty { what });
+        }
+        check_length(what, key, MAX_KEY_BYTES)?;
+        for character in key.chars() {
+            if character == '=' || character.is_whitespace() || character.is_control() {
+                return Err(RecordError::Character { what, text: key.clone(), character });
+            }
+        }
+        check_length("value", value, MAX_VALUE_BYTES)?;
+    }
+    Ok(())
+}
+
+fn check_length(what: &'static str, text: &str, limit: usize) -> Result<(), RecordError> {
+    const SHOWN: usize = 40;
+    if text.len() <= limit {
+        return Ok(());
+    }
+    let start = text.chars().take(SHOWN).collect();
+    Err(RecordError::TooLong { what, start, len: text.len(), limit })
+}

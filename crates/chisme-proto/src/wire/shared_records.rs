@@ -1,0 +1,69 @@
+//! Lets the nodes of one process store each record once.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use super::{Malformed, Published, RecordKey};
+use crate::types::NameHash;
+
+/// The limit of remembered records. Beyond it, all are forgotten, which only ends their sharing.
+const MAX_SHARED: usize = 65_536;
+
+/// The last record that any of several nodes has read of each member: see [`Config::shared_records`](crate::Config::shared_records).
+///
+/// Clones refer to the same records. A node gets a shared record only after it has received the same bytes itself, so sharing
+/// does not change what a node knows or sends.
+#[derive(Clone, Default)]
+pub struct SharedRecords(Arc<Mutex<BTreeMap<NameHash, Arc<Published>>>>);
+
+impl SharedRecords {
+    /// Like [`Published::read`]. If another node has read the same record, returns the copy of that node.
+    pub(crate) fn read(
+        &self,
+        key: &RecordKey,
+        bytes: Vec<u8>,
+    ) -> Result<Arc<Published>, Malformed> {
+        let mut records = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(known) = records.get(&key.hash)
+            && known.stamp == key.stamp
+            && *known.encoded == *bytes
+        {
+            return Ok(Arc::clone(known));
+        }
+        let published = Published::read(key.stamp, bytes)?;
+        if records.len() >= MAX_SHARED {
+            records.clear();
+        }
+        records.insert(key.hash, Arc::clone(&published));
+        Ok(published)
+    }
+}
+
+impl fmt::Debug for SharedRecords {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("SharedRecords")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wire::{Stamp, record_to_bytes};
+    use crate::{Record, Session};
+
+    fn read(shared: &SharedRecords, version: u64, zone: &str) -> Arc<Published> {
+        let tags = BTreeMap::from([("zone".to_owned(), zone.to_owned())]);
+        let bytes = record_to_bytes(&Record::default().with_tags(tags));
+        let stamp = Stamp { session: Session::from_u64(7), version };
+        shared.read(&RecordKey { hash: NameHash::default(), stamp }, bytes).expect("valid")
+    }
+
+    #[test]
+    fn only_equal_records_are_shared() {
+        let shared = SharedRecords::default();
+        assert!(Arc::ptr_eq(&read(&shared, 1, "a"), &read(&shared, 1, "a")));
+        assert_eq!(read(&shared, 1, "forged").record.tags["zone"], "forged");
+        assert_eq!(read(&shared, 2, "forged").stamp.version, 2);
+    }
+}

@@ -1,0 +1,410 @@
+//! Property tests of the wire format: no input panics, parsed bodies are no larger than their input, and
+//! encoded bodies read back.
+
+use std::net::{SocketAddr, SocketAddrV4, SocketAddrV6};
+
+use proptest::array::uniform16;
+use proptest::collection::vec;
+use proptest::option;
+use proptest::prelude::{Strategy, any, prop_oneof, proptest};
+use proptest::sample::Index;
+
+use crate::types::NameHash;
+use crate::wire::envelope::{HEADER_LEN, MAX_BODY};
+use crate::wire::{
+    Body, Challenge, EchoReply, Encode, Hello, HelloAck, Introduction, KeyOrder, KeysBody, Kind,
+    Message, MessageBody, Nonce, Notice, Origin, Packet, Proof, RecordBody, RecordKey, RecordPart,
+    RecordQuestion, RecordRow, RefusalBody, SHORTEST_UPDATE, Sender, Sent, Stamp, StreamPage,
+    StreamRow, Token, Update, Welcome, decode_all, encode, pad_to, parse,
+};
+use crate::{
+    Endpoints, KeyId, KeyReport, NodeName, RequestId, Session, StretchedCookie, VersionRange,
+};
+
+fn a_name() -> impl Strategy<Value = NodeName> {
+    "[a-zA-Z0-9_.-]{1,127}@[a-zA-Z0-9_.-]{1,127}"
+        .prop_map(|text| NodeName::parse(&text).expect("valid"))
+}
+
+fn a_session() -> impl Strategy<Value = Session> {
+    any::<u64>().prop_map(Session::from_u64)
+}
+
+/// Addresses without flow and scope, which the wire format omits.
+fn an_addr() -> impl Strategy<Value = SocketAddr> {
+    prop_oneof![
+        any::<([u8; 4], u16)>().prop_map(SocketAddr::from),
+        any::<([u8; 16], u16)>().prop_map(SocketAddr::from),
+    ]
+}
+
+fn endpoints() -> impl Strategy<Value = Endpoints> {
+    let v4 = any::<([u8; 4], u16)>().prop_map(|(ip, port)| SocketAddrV4::new(ip.into(), port));
+    let v6 =
+        any::<([u8; 16], u16)>().prop_map(|(ip, port)| SocketAddrV6::new(ip.into(), port, 0, 0));
+    (option::of(v4), option::of(v6)).prop_map(|(v4, v6)| Endpoints {
+        v4,
+        v6,
+        ..Endpoints::default()
+    })
+}
+
+fn an_update() -> impl Strategy<Value = Update> {
+    (a_name(), endpoints(), a_session(), any::<u16>(), 0_u8..6).prop_map(
+        |(name, endpoints, session, incarnation, state)| Update {
+            name,
+            endpoints,
+            session,
+            incarnation,
+            state,
+        },
+    )
+}
+
+pub(super) fn a_hash() -> impl Strategy<Value = NameHash> {
+    uniform16(any::<u8>()).prop_map(NameHash::from_bytes)
+}
+
+fn a_row() -> impl Strategy<Value = RecordRow> {
+    (a_hash(), a_session(), any::<u64>(), 0..=16_384_u16).prop_map(
+        |(hash, session, version, len)| RecordRow {
+            key: RecordKey { hash, stamp: Stamp { session, version } },
+            len,
+        },
+    )
+}
+
+fn a_record_body() -> impl Strategy<Value = RecordBody> {
+    let part = (a_row(), vec(any::<u8>(), 0..60)).prop_map(|(row, bytes)| RecordPart {
+        row,
+        index: 0,
+        bytes: bytes.into(),
+    });
+    let ask =
+        (a_row(), any::<u32>()).prop_map(|(row, missing)| RecordQuestion { key: row.key, missing });
+    (vec(a_row(), 0..4), vec(part, 0..3), vec(ask, 0..4))
+        .prop_map(|(offers, parts, questions)| RecordBody { offers, parts, questions })
+}
+
+/// The parts of all bodies.
+#[derive(Clone, Debug)]
+struct Parts {
+    sender: Sender,
+    nonce: Nonce,
+    challenge: Challenge,
+    versions: VersionRange,
+    number: u32,
+    addr: SocketAddr,
+    maybe_addr: Option<SocketAddr>,
+    name: Option<NodeName>,
+    session: Option<Session>,
+    port: Option<u16>,
+    packet: Vec<u8>,
+    record: RecordBody,
+}
+
+fn parts() -> impl Strategy<Value = Parts> {
+    let sender = (a_name(), endpoints(), any::<u16>())
+        .prop_map(|(name, endpoints, incarnation)| Sender { name, endpoints, incarnation });
+    let numbers = (any::<u64>(), uniform16(any::<u8>()), any::<(u8, u8)>(), any::<u32>());
+    let addrs = (an_addr(), option::of(an_addr()));
+    let last = (vec(any::<u8>(), 0..600), a_record_body());
+    let maybe = (option::of(a_name()), option::of(a_session()), option::of(any::<u16>()));
+    (sender, numbers, addrs, maybe, last).prop_map(
+        |(sender, (nonce, challenge, (min, max), number), addrs, maybe, (packet, record))| Parts {
+            sender,
+            nonce: Nonce(nonce),
+            challenge: Challenge(challenge),
+            versions: VersionRange { min, max },
+            number,
+            addr: addrs.0,
+            maybe_addr: addrs.1,
+            name: maybe.0,
+            session: maybe.1,
+            port: maybe.2,
+            packet,
+            record,
+        },
+    )
+}
+
+impl Parts {
+    /// One body of every kind except Sync (see `fuzz_sync`), and every Notice.
+    fn bodies(&self) -> Vec<Body<'_>> {
+        let Self { nonce, challenge, versions, number, addr, .. } = self.clone();
+        let session = self.session.unwrap_or(Session::from_u64(1));
+        let token = Token(nonce.0);
+        let (code, maybe_addr) = (number.to_be_bytes()[0], self.maybe_addr);
+        let (name, endpoints) = (self.sender.name.clone(), self.sender.endpoints);
+        let wanted_name = self.name.clone();
+        let cookie = StretchedCookie::from_bytes(
+            [challenge.0, challenge.0].concat().try_into().expect("32 bytes"),
+        );
+        let (request, report) =
+            (RequestId(nonce.0), KeyReport { keys: vec![KeyId(number); 9], saved: true });
+        vec![
+            Body::Hello(Hello { versions, nonce, to: addr, wanted_name, sent_at: nonce.0 }),
+            Body::HelloAck(HelloAck {
+                nonce,
+                versions,
+                observed: addr,
+                challenge,
+                known_session: self.session,
+                sibling_port: self.port,
+                referral: self.port.map(|port| ([10, 0, 0, 9], port).into()),
+            }),
+            Body::Proof(Proof { nonce, challenge, versions, to: addr }),
+            Body::Welcome(Welcome { nonce }),
+            Body::Refused(RefusalBody { nonce, challenge, code, versions, addr: maybe_addr }),
+            Body::Swim((&self.packet).into()),
+            Body::Echo(token.into()),
+            Body::EchoReply(EchoReply { token }),
+            Body::Leaving,
+            Body::LeavingAck,
+            Body::Lifeline,
+            Body::Keys(KeysBody::Change { request, order: KeyOrder::Report }),
+            Body::Keys(KeysBody::Change { request, order: KeyOrder::Accept(cookie.clone()) }),
+            Body::Keys(KeysBody::Change { request, order: KeyOrder::Seal(cookie) }),
+            Body::Keys(KeysBody::Change { request, order: KeyOrder::Revoke(KeyId(number)) }),
+            Body::Keys(KeysBody::Report { request, report }),
+            Body::Introduce(Introduction { name, endpoints }),
+            Body::Notice(Notice::Superseded { session }),
+            Body::Notice(Notice::Conflict { session, holder: Endpoints::one(addr) }),
+            Body::Notice(Notice::Claimed { claimant: addr }),
+            Body::Notice(Notice::Rival { addr }),
+            Body::Record(self.record.clone()),
+            Body::Message(MessageBody::New(vec![self.a_message()])),
+            Body::Message(MessageBody::Ack(vec![nonce.0, 1])),
+            Body::Message(MessageBody::Compare { after: 7, age: Some(number) }),
+            Body::Message(MessageBody::AskLatest),
+            Body::Message(MessageBody::Streams(self.a_page())),
+        ]
+    }
+}
+
+impl Parts {
+    fn a_message(&self) -> Sent {
+        Sent {
+            origin: Origin { hash: NameHash::of(&self.sender.name), session: Session::from_u64(7) },
+            number: u64::from(self.number) + 1,
+            parts_before: 0,
+            parts_after: 0,
+            version: u64::from(self.number),
+            topic: "topic".to_owned(),
+            data: self.packet.clone().into(),
+        }
+    }
+
+    fn a_page(&self) -> StreamPage {
+        let last = u64::from(self.number) + 1;
+        let (name, session) = (self.sender.name.clone(), Session::from_u64(self.nonce.0));
+        let row = StreamRow { name, session, last, first: last + 1, needed_for: 60 };
+        StreamPage {
+            digest: self.nonce.0,
+            latest: 1,
+            after: self.port,
+            is_last: true,
+            rows: vec![row],
+        }
+    }
+}
+
+fn written(sender: &Sender, body: &Body<'_>) -> Vec<u8> {
+    let mut bytes = crate::wire::envelope::start();
+    body.append_to(sender, &mut bytes);
+    bytes.split_off(HEADER_LEN)
+}
+
+/// Parses `bytes` as each kind. Checks that a parsed body encodes to no more bytes.
+fn parse_as_each_kind(bytes: &[u8]) {
+    for kind in (0..=u8::MAX).filter_map(Kind::from_u8) {
+        let Ok(parsed) = parse(kind, bytes) else { continue };
+        let again = written(&parsed.sender, &parsed.body);
+        assert!(again.len() <= bytes.len(), "{kind:?}");
+        let twice = parse(kind, &again).expect("we wrote it");
+        assert_eq!((twice.sender, twice.body), (parsed.sender, parsed.body));
+    }
+    if let Ok(packet) = Packet::parse(bytes) {
+        assert!(packet.updates.len() * SHORTEST_UPDATE <= bytes.len());
+    }
+}
+
+#[derive(Clone, Debug)]
+enum Mutation {
+    Flip(Index, u8),
+    Cut(Index),
+    Insert(Index, Vec<u8>),
+    Repeat(Index, Index),
+}
+
+fn mutation() -> impl Strategy<Value = Mutation> {
+    let at = any::<Index>;
+    prop_oneof![
+        (at(), any::<u8>()).prop_map(|(at, mask)| Mutation::Flip(at, mask)),
+        at().prop_map(Mutation::Cut),
+        (at(), vec(any::<u8>(), 0..9)).prop_map(|(at, bytes)| Mutation::Insert(at, bytes)),
+        (at(), at()).prop_map(|(from, to)| Mutation::Repeat(from, to)),
+    ]
+}
+
+impl Mutation {
+    fn apply(self, bytes: &mut Vec<u8>) {
+        let place = |at: Index| at.index(bytes.len() + 1);
+        match self {
+            Self::Flip(at, mask) if !bytes.is_empty() => {
+                let at = at.index(bytes.len());
+                bytes[at] ^= mask;
+            }
+            Self::Flip(..) => {}
+            Self::Cut(at) => bytes.truncate(place(at)),
+            Self::Insert(at, new) => {
+                let at = place(at);
+                bytes.splice(at..at, new);
+            }
+            Self::Repeat(from, to) => {
+                let (from, to) = (place(from), place(to));
+                let part = bytes[from.min(to)..from.max(to)].to_vec();
+                bytes.extend(part);
+            }
+        }
+        bytes.truncate(MAX_BODY);
+    }
+}
+
+fn a_packet() -> impl Strategy<Value = Vec<u8>> {
+    vec(an_update(), 0..5).prop_map(|updates| {
+        let mut bytes = Vec::new();
+        encode(&Message::<crate::wire::PeerRef>::Gossip, &mut bytes);
+        bytes.extend(u16::try_from(updates.len()).expect("few").to_be_bytes());
+        for update in &updates {
+            encode(update, &mut bytes);
+        }
+        bytes
+    })
+}
+
+proptest! {
+    #[test]
+    fn written_bodies_read_back(parts in parts()) {
+        for body in parts.bodies() {
+            let bytes = written(&parts.sender, &body);
+            let parsed = parse(body.kind(), &bytes).expect("we wrote it");
+            assert_eq!((&parsed.sender, &parsed.body), (&parts.sender, &body));
+        }
+    }
+
+    #[test]
+    fn updates_read_back(update in an_update()) {
+        let mut bytes = Vec::new();
+        encode(&update, &mut bytes);
+        assert_eq!(decode_all(&bytes), Ok(update));
+    }
+
+    /// bincode is no longer maintained. wincode can replace it without a change of the wire format.
+    #[test]
+    fn wincode_reads_and_writes_the_same_bytes(update in an_update(), parts in parts()) {
+        let varint = wincode::config::Configuration::default().with_varint_encoding();
+        let Endpoints { v4, v6, .. } = update.endpoints;
+        let session = update.session.to_u64().to_be_bytes();
+        let name = update.name.as_str().to_owned();
+        same_in_wincode(varint, &update, &(name, v4, v6, session, update.incarnation, update.state));
+
+        let Parts { nonce, challenge, versions: VersionRange { min, max }, .. } = parts;
+        let code = parts.number.to_be_bytes()[0];
+        let (to, addr) = (parts.addr, parts.maybe_addr);
+        let (versions, wanted_name) = (parts.versions, parts.name.clone());
+        let text = parts.name.map(|name| name.as_str().to_owned());
+        let hello = Hello { versions, nonce, to, wanted_name, sent_at: nonce.0 };
+        same_in_wincode(varint, &hello, &(min, max, nonce.0, to, text, nonce.0));
+        let refusal = RefusalBody { nonce, challenge, code, versions, addr };
+        same_in_wincode(varint, &refusal, &(nonce.0, challenge.0, code, min, max, addr));
+    }
+
+    #[test]
+    fn random_bytes_do_not_panic(bytes in vec(any::<u8>(), 0..MAX_BODY)) {
+        parse_as_each_kind(&bytes);
+    }
+
+    #[test]
+    fn damaged_bodies_do_not_panic(
+        parts in parts(),
+        mutations in vec(mutation(), 1..6),
+    ) {
+        for body in parts.bodies() {
+            let mut bytes = written(&parts.sender, &body);
+            mutations.iter().cloned().for_each(|mutation| mutation.apply(&mut bytes));
+            parse_as_each_kind(&bytes);
+        }
+    }
+
+    #[test]
+    fn damaged_packets_do_not_panic(
+        mut packet in a_packet(),
+        mutations in vec(mutation(), 0..6),
+    ) {
+        mutations.into_iter().for_each(|mutation| mutation.apply(&mut packet));
+        parse_as_each_kind(&packet);
+    }
+
+    #[test]
+    fn padding_has_requested_length_and_is_skipped(parts in parts(), total in 448_usize..1_232) {
+        let mut datagram = crate::wire::envelope::start();
+        Body::Leaving.append_to(&parts.sender, &mut datagram);
+        pad_to(total, &mut datagram);
+        assert_eq!(datagram.len(), total - 16);
+        let parsed = parse(Kind::Leaving, &datagram[HEADER_LEN..]).expect("we wrote it");
+        assert_eq!((parsed.sender, parsed.unknown_sections), (parts.sender, 0));
+    }
+}
+
+/// `fields` are those of `value`, in order.
+fn same_in_wincode<C, F>(config: C, value: &impl Encode, fields: &F)
+where
+    C: wincode::config::Config + Copy,
+    F: PartialEq + std::fmt::Debug,
+    F: wincode::SchemaWrite<C, Src = F>,
+    F: for<'de> wincode::SchemaRead<'de, C, Dst = F>,
+{
+    let mut bytes = Vec::new();
+    encode(value, &mut bytes);
+    let read: F = wincode::config::deserialize_exact(&bytes, config).expect("our bytes");
+    assert_eq!(read, *fields);
+    assert_eq!(wincode::config::serialize(fields, config).expect("fields"), bytes);
+}
+
+#[test]
+fn packet_length_must_match_its_updates() {
+    let update = Update {
+        name: NodeName::parse("a@b").expect("valid"),
+        endpoints: Endpoints::one(SocketAddr::from(([10, 0, 0, 1], 1))),
+        session: Session::from_u64(1),
+        incarnation: 0,
+        state: 0,
+    };
+    let mut bytes = vec![6, 0, 2];
+    encode(&update, &mut bytes);
+    assert_eq!(bytes.len(), 3 + SHORTEST_UPDATE);
+    assert!(Packet::parse(&bytes).is_err(), "one is missing");
+    encode(&update, &mut bytes);
+    let packet = Packet::parse(&bytes).expect("two updates");
+    assert_eq!((packet.message, packet.updates), (Message::Gossip, vec![update.clone(), update]));
+    bytes.push(0);
+    assert!(Packet::parse(&bytes).is_err(), "one byte too many");
+}
+
+/// Memory is allocated for the bytes that exist, not for the claimed length. Otherwise the largest lengths
+/// would abort this process.
+#[test]
+fn length_beyond_the_data_is_malformed() {
+    for len in [1_233, 1 << 32, 1 << 40, 1 << 62, u64::MAX] {
+        let mut name = vec![253];
+        name.extend(len.to_le_bytes());
+        name.extend([b'a'; 64]);
+        assert!(decode_all::<NodeName>(&name).is_err(), "{len}");
+        let mut body = vec![1, 0, u8::try_from(name.len()).expect("short")];
+        body.extend(&name);
+        assert!(parse(Kind::Leaving, &body).is_err(), "{len}");
+        let packet = [&[6, 0xff, 0xff][..], &name].concat();
+        assert!(Packet::parse(&packet).is_err(), "{len}");
+    }
+}

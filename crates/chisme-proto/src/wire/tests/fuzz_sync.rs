@@ -1,0 +1,103 @@
+//! Property tests of Sync bodies: no input panics, and encoded bodies read back.
+
+use proptest::collection::vec;
+use proptest::option;
+use proptest::prelude::{Strategy, any, prop, prop_oneof, proptest};
+use proptest::sample::Index;
+
+use super::fuzz::a_hash;
+use super::golden::{addr, sender};
+use crate::types::{BucketSet, Digests, Fineness};
+use crate::wire::{Body, Kind, SyncBody, SyncPage, SyncRow, Update, parse};
+use crate::{Endpoints, NodeName, Session};
+
+fn a_row() -> impl Strategy<Value = SyncRow> {
+    ("[a-z0-9]{1,20}@[a-z0-9]{1,20}", any::<(u64, u16)>(), 0..6_u8, 1..u16::MAX).prop_map(
+        |(name, (session, incarnation), state, port)| {
+            let mut at = addr("10.0.0.2:1");
+            at.set_port(port);
+            let update = Update {
+                name: NodeName::parse(&name).expect("valid"),
+                endpoints: Endpoints::one(at),
+                session: Session::from_u64(session),
+                incarnation,
+                state,
+            };
+            SyncRow { update, version: session, len: incarnation % 16_385 }
+        },
+    )
+}
+
+fn some_buckets() -> impl Strategy<Value = BucketSet> {
+    (0..4_u32, vec(any::<u64>(), 8)).prop_map(|(fineness, words)| {
+        BucketSet::from_words(&words[..1 << fineness]).expect("a possible number of words")
+    })
+}
+
+fn a_page() -> impl Strategy<Value = SyncPage> {
+    let range = (some_buckets(), option::of(a_hash()), a_hash());
+    (any::<(bool, bool)>(), range, vec(a_row(), 0..6)).prop_map(
+        |((complete, waits_for_request), (buckets, above, up_to), rows)| SyncPage {
+            buckets,
+            above,
+            up_to,
+            complete,
+            waits_for_request,
+            rows,
+        },
+    )
+}
+
+fn a_body() -> impl Strategy<Value = SyncBody> {
+    let digests = (0..20_000_usize, any::<(u16, u16)>()).prop_map(|(members, (salt, longest))| {
+        let digests = Digests::default().shortened(Fineness::for_members(members), salt);
+        SyncBody::Buckets(Box::new(digests), longest)
+    });
+    let next = (some_buckets(), a_hash(), any::<u16>())
+        .prop_map(|(buckets, above, longest)| SyncBody::Next { buckets, above, longest });
+    prop_oneof![
+        any::<u64>().prop_map(SyncBody::Digest),
+        digests,
+        a_page().prop_map(SyncBody::Page),
+        next
+    ]
+}
+
+fn written(body: &SyncBody) -> Vec<u8> {
+    let mut datagram = Vec::new();
+    Body::Sync(body.clone()).append_to(&sender(), &mut datagram);
+    datagram
+}
+
+proptest! {
+    #[test]
+    fn written_sync_bodies_read_back(body in a_body()) {
+        let datagram = written(&body);
+        let parsed = parse(Kind::Sync, &datagram).expect("well formed");
+        assert_eq!(parsed.body, Body::Sync(body));
+        assert_eq!(parsed.unknown_sections, 0);
+    }
+
+    #[test]
+    fn damaged_sync_bodies_do_not_panic(
+        body in a_body(),
+        damage in vec((any::<Index>(), any::<u8>()), 1..8),
+        cut in prop::option::of(any::<Index>()),
+    ) {
+        let mut datagram = written(&body);
+        for (at, byte) in damage {
+            let at = at.index(datagram.len());
+            datagram[at] = byte;
+        }
+        if let Some(cut) = cut {
+            datagram.truncate(cut.index(datagram.len()));
+        }
+        if let Ok(parsed) = parse(Kind::Sync, &datagram)
+            && let Body::Sync(SyncBody::Page(page)) = parsed.body
+        {
+            // A claimed length beyond the data allocates no memory.
+            assert!(page.rows.len() * 21 <= datagram.len());
+            assert!(page.rows.iter().all(|row| row.update.is_sound()));
+        }
+    }
+}

@@ -1,0 +1,299 @@
+//! Golden vectors: one datagram of each kind. A change of `golden.txt` changes the protocol for peers of
+//! other versions: see PROTOCOL.md, "Versions".
+//!
+//! Offsets are literal numbers, so that a change of the code under test cannot change them too.
+
+use std::net::SocketAddr;
+
+use crate::wire::envelope::{self, Header, Opened, Salt, Sequence};
+use crate::wire::{
+    Body, Challenge, Echo, EchoReply, Hello, HelloAck, Introduction, KeyOrder, KeysBody, Kind,
+    Nonce, Notice, Proof, RefusalBody, Sender, Token, Welcome, pad_to, parse,
+};
+use crate::{
+    ClusterName, Cookie, Endpoints, KeyReport, KeyRing, NodeName, RequestId, Session,
+    StretchedCookie, VersionRange,
+};
+
+const FIXTURE: &str = include_str!("golden.txt");
+
+/// Returns the paragraph of a fixture that starts with `[name]`.
+fn paragraph<'a>(fixture: &'a str, name: &str) -> Option<&'a str> {
+    let (_, rest) = fixture.split_once(&format!("[{name}]\n"))?;
+    Some(rest.split_once("\n\n").map_or(rest, |(paragraph, _)| paragraph).trim_end())
+}
+
+/// Fails if the paragraph `name` differs from `found`, and prints the new paragraph.
+pub(crate) fn check(fixture: &str, name: &str, found: &str) {
+    let expected = paragraph(fixture, name);
+    assert!(expected == Some(found), "expected {expected:?}, found\n[{name}]\n{found}\n");
+}
+
+pub(crate) fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// Formats a datagram: one line for the header, one for each section, and one for the tag.
+fn lines(datagram: &[u8]) -> String {
+    let (front, tag) = datagram.split_at(datagram.len() - 16);
+    let header = [(0, 1), (1, 2), (2, 6), (6, 14), (14, 22), (22, 30)];
+    let mut lines = vec![header.map(|(from, to)| hex(&front[from..to])).join(" ")];
+    let mut rest = &front[30..];
+    while let [kind, high, low, behind @ ..] = rest {
+        let (payload, next) = behind.split_at(usize::from(u16::from_be_bytes([*high, *low])));
+        let zeros = payload.len() > 32 && payload.iter().all(|&byte| byte == 0);
+        let payload = if zeros { format!("00 x {}", payload.len()) } else { hex(payload) };
+        lines.push(format!("{kind:02x} {high:02x}{low:02x} {payload}").trim_end().to_owned());
+        rest = next;
+    }
+    lines.push(hex(tag));
+    lines.join("\n")
+}
+
+pub(crate) fn ring() -> KeyRing {
+    let cookie = Cookie::new(&"5a".repeat(32)).expect("valid");
+    KeyRing::new(&StretchedCookie::stretch(&cookie), &ClusterName::default())
+}
+
+pub(crate) fn addr(text: &str) -> SocketAddr {
+    text.parse().expect("an address")
+}
+
+pub(crate) fn name(text: &str) -> NodeName {
+    NodeName::parse(text).expect("valid")
+}
+
+pub(super) fn sender() -> Sender {
+    let endpoints = Endpoints::one(addr("10.0.0.7:4747"));
+    Sender { name: name("n1@host"), endpoints, incarnation: 0 }
+}
+
+/// Returns a sender with all optional fields, and with varints of several bytes.
+fn large_sender() -> Sender {
+    let mut endpoints = Endpoints::one(addr("10.0.0.7:250"));
+    endpoints.set(addr("[2001:db8::7]:4747"));
+    Sender { name: name("n1@host.example.com"), endpoints, incarnation: 251 }
+}
+
+fn seal(sender: &Sender, receiver: Session, body: &Body<'_>) -> Vec<u8> {
+    let header = Header {
+        version: 1,
+        kind: body.kind() as u8,
+        sender: Session::from_u64(0x0102_0304_0506_0708),
+        receiver,
+        sequence: Sequence(0x0a0b),
+    };
+    let mut datagram = envelope::start();
+    body.append_to(sender, &mut datagram);
+    if matches!(body.kind(), Kind::Hello | Kind::Proof) {
+        pad_to(448, &mut datagram);
+    }
+    envelope::seal(ring().primary(), None, &header, &mut datagram);
+    datagram
+}
+
+/// Checks that the datagram of `body` equals the fixture and reads back.
+fn check_body(name: &str, sender: &Sender, body: &Body<'_>) {
+    check_body_in(FIXTURE, name, sender, body);
+}
+
+pub(super) fn check_body_in(fixture: &str, name: &str, sender: &Sender, body: &Body<'_>) {
+    let receiver = match body {
+        Body::Hello(_) => Session::from_u64(0),
+        _ => Session::from_u64(0x1112_1314_1516_1718),
+    };
+    let datagram = seal(sender, receiver, body);
+    check(fixture, name, &lines(&datagram));
+
+    let mut plain = Vec::new();
+    let opened = envelope::open(&ring(), &datagram, &mut plain).expect("authentic");
+    let Opened { header, body: bytes, .. } = opened;
+    let kind = Kind::from_u8(header.kind).expect("a kind");
+    assert_eq!((kind, header.receiver), (body.kind(), receiver));
+    let parsed = parse(kind, bytes).expect("well formed");
+    assert_eq!((&parsed.sender, &parsed.body), (sender, body));
+    assert_eq!(parsed.unknown_sections, 0);
+}
+
+const VERSIONS: VersionRange = VersionRange { min: 1, max: 1 };
+const NONCE: Nonce = Nonce(0x2122_2324_2526_2728);
+/// The first of January 2027.
+const SENT_AT: u64 = 1_798_761_600_000;
+const CHALLENGE: Challenge = Challenge([0x33; 16]);
+
+#[test]
+fn hello() {
+    let to = addr("10.0.0.9:4747");
+    let plain = Hello { versions: VERSIONS, nonce: NONCE, to, wanted_name: None, sent_at: SENT_AT };
+    check_body("hello", &sender(), &Body::Hello(plain.clone()));
+    let to = addr("[2001:db8::9]:4747");
+    let wanted_name = Some(name("n2@host"));
+    check_body("hello, full", &large_sender(), &Body::Hello(Hello { to, wanted_name, ..plain }));
+}
+
+#[test]
+fn hello_ack() {
+    let plain = HelloAck {
+        nonce: NONCE,
+        versions: VERSIONS,
+        observed: addr("10.0.0.7:4747"),
+        challenge: CHALLENGE,
+        known_session: None,
+        sibling_port: None,
+        referral: None,
+    };
+    check_body("hello ack", &sender(), &Body::HelloAck(plain.clone()));
+    let (known_session, sibling_port) =
+        (Some(Session::from_u64(0x5152_5354_5556_5758)), Some(4748));
+    check_body(
+        "hello ack, full",
+        &sender(),
+        &Body::HelloAck(HelloAck {
+            known_session,
+            sibling_port,
+            referral: Some(plain.observed),
+            ..plain
+        }),
+    );
+}
+
+#[test]
+fn proof_and_welcome() {
+    let proof =
+        Proof { nonce: NONCE, challenge: CHALLENGE, versions: VERSIONS, to: addr("10.0.0.9:4747") };
+    check_body("proof", &sender(), &Body::Proof(proof));
+    check_body("welcome", &sender(), &Body::Welcome(Welcome { nonce: NONCE }));
+}
+
+#[test]
+fn refused() {
+    let body = RefusalBody {
+        nonce: NONCE,
+        challenge: Challenge([0; 16]),
+        code: 3,
+        versions: VersionRange { min: 1, max: 2 },
+        addr: Some(addr("10.0.0.8:4747")),
+    };
+    check_body("refused", &sender(), &Body::Refused(body));
+}
+
+#[test]
+fn swim() {
+    // Ping 9; nothing piggybacked.
+    check_body("swim", &sender(), &Body::Swim([0, 9][..].into()));
+}
+
+#[test]
+fn echo_and_its_reply() {
+    check_body(
+        "echo",
+        &sender(),
+        &Body::Echo(Echo {
+            token: Token(250),
+            to: Some(([10, 0, 0, 7], 4747).into()),
+            to_exceed: Some(2),
+        }),
+    );
+    check_body("echo reply", &sender(), &Body::EchoReply(EchoReply { token: Token(250) }));
+}
+
+#[test]
+fn leaving_and_its_acknowledgement() {
+    check_body("leaving", &sender(), &Body::Leaving);
+    check_body("leaving ack", &sender(), &Body::LeavingAck);
+    check_body("lifeline", &sender(), &Body::Lifeline);
+}
+
+#[test]
+fn introduce() {
+    let endpoints = Endpoints::one(addr("10.0.0.9:4747"));
+    let introduction = Introduction { name: name("n2@host"), endpoints };
+    check_body("introduce", &sender(), &Body::Introduce(introduction));
+}
+
+#[test]
+fn notices() {
+    let session = Session::from_u64(0x5152_5354_5556_5758);
+    let (holder, claimant) = (addr("10.0.0.8:4747"), addr("[2001:db8::8]:4747"));
+    check_body("notice: superseded", &sender(), &Body::Notice(Notice::Superseded { session }));
+    let holder = Endpoints::one(holder);
+    check_body("notice: conflict", &sender(), &Body::Notice(Notice::Conflict { session, holder }));
+    check_body("notice: claimed", &sender(), &Body::Notice(Notice::Claimed { claimant }));
+    check_body("notice: rival", &sender(), &Body::Notice(Notice::Rival { addr: claimant }));
+}
+
+#[test]
+fn key_derivation_is_stable() {
+    let ids = ["malla_secret", &"5a".repeat(32)].map(|cookie| {
+        let stretched = StretchedCookie::stretch(&Cookie::new(cookie).expect("valid"));
+        let ring = KeyRing::new(&stretched, &ClusterName::default());
+        format!("{:08x} {}", ring.primary().id.0, hex(&ring.primary().tag(b"")))
+    });
+    check(FIXTURE, "key id and tag of nothing", &ids.join("\n"));
+}
+
+#[test]
+fn keys() {
+    let request = RequestId(300);
+    let cookie = StretchedCookie::from_bytes([0x5b; 32]);
+    for (name, order) in [
+        ("keys: report yours", KeyOrder::Report),
+        ("keys: accept", KeyOrder::Accept(cookie.clone())),
+        ("keys: seal", KeyOrder::Seal(cookie)),
+        ("keys: revoke", KeyOrder::Revoke(ring().id())),
+    ] {
+        check_body(name, &sender(), &Body::Keys(KeysBody::Change { request, order }));
+    }
+    let report = KeyReport { keys: vec![ring().id()], saved: true };
+    check_body("keys: report", &sender(), &Body::Keys(KeysBody::Report { request, report }));
+}
+
+#[test]
+fn encryption_is_stable() {
+    let header = Header {
+        version: 1,
+        kind: Kind::Leaving as u8,
+        sender: Session::from_u64(0x0102_0304_0506_0708),
+        receiver: Session::from_u64(0x1112_1314_1516_1718),
+        sequence: Sequence(0x0a0b),
+    };
+    let mut datagram = envelope::start();
+    Body::Leaving.append_to(&sender(), &mut datagram);
+    envelope::seal(ring().primary(), Some(Salt([7; 8])), &header, &mut datagram);
+    check(FIXTURE, "encrypted leaving", &hex(&datagram));
+}
+
+#[test]
+fn unknown_section_is_skipped() {
+    let mut datagram = envelope::start();
+    Body::Leaving.append_to(&sender(), &mut datagram);
+    datagram.extend_from_slice(&[200, 0, 2, 0xff, 0xff]);
+    let parsed = parse(Kind::Leaving, &datagram[30..]).expect("well formed");
+    assert_eq!((parsed.body, parsed.unknown_sections), (Body::Leaving, 1));
+}
+
+#[test]
+fn hello_ack_is_shorter_than_hello() {
+    let longest = name(&format!("n@{}", "h".repeat(253)));
+    let mut endpoints = Endpoints::one(addr("10.0.0.7:4747"));
+    endpoints.set(addr("[2001:db8::7]:4747"));
+    let sender = Sender { name: longest.clone(), endpoints, incarnation: u16::MAX };
+    let ack = HelloAck {
+        nonce: Nonce(u64::MAX),
+        versions: VersionRange { min: 255, max: 255 },
+        observed: addr("[2001:db8::9]:4747"),
+        challenge: CHALLENGE,
+        known_session: Some(Session::from_u64(u64::MAX)),
+        sibling_port: Some(u16::MAX),
+        referral: Some(([0xffff_u16; 8], u16::MAX).into()),
+    };
+    let receiver = Session::from_u64(1);
+    let largest = seal(&sender, receiver, &Body::HelloAck(ack));
+    assert_eq!(largest.len(), 422);
+
+    let to = addr("10.0.0.9:4747");
+    let small = Hello { versions: VERSIONS, nonce: NONCE, to, wanted_name: None, sent_at: SENT_AT };
+    assert_eq!(seal(&self::sender(), receiver, &Body::Hello(small.clone())).len(), 448);
+    let long = Hello { wanted_name: Some(longest), ..small };
+    assert!(seal(&sender, receiver, &Body::Hello(long)).len() <= envelope::MAX_DATAGRAM);
+}

@@ -1,0 +1,119 @@
+//! Golden vectors of Sync bodies, in `golden_sync.txt`.
+
+use super::golden::{addr, check, check_body_in, hex, sender};
+use crate::types::{BucketSet, Digests, Fineness, NameHash};
+use crate::wire::envelope::HEADER_LEN;
+use crate::wire::{
+    Body, Kind, SyncBody, SyncPage, SyncRow, Update, attach_digest, attach_revoked, parse,
+};
+use crate::{Endpoints, KeyId, NodeName, Session};
+
+const FIXTURE: &str = include_str!("golden_sync.txt");
+
+fn check_body(name: &str, body: SyncBody) {
+    check_body_in(FIXTURE, name, &sender(), &Body::Sync(body));
+}
+
+fn row(name: &str, incarnation: u16, state: u8) -> SyncRow {
+    let update = Update {
+        name: NodeName::parse(name).expect("valid"),
+        endpoints: Endpoints::one(addr("10.0.0.2:4747")),
+        session: Session::from_u64(0x5152_5354_5556_5758),
+        incarnation,
+        state,
+    };
+    SyncRow { update, version: 0, len: 0 }
+}
+
+#[test]
+fn digest() {
+    check_body("sync: digest", SyncBody::Digest(0x0102_0304_0506_0708));
+}
+
+#[test]
+fn probe_carries_digest() {
+    let mut datagram = crate::wire::envelope::start();
+    Body::Swim([0, 9][..].into()).append_to(&sender(), &mut datagram);
+    let without = datagram.len();
+    attach_digest(0x0102_0304_0506_0708, &mut datagram);
+    let parsed = parse(Kind::Swim, &datagram[HEADER_LEN..]).expect("well formed");
+    assert_eq!((parsed.digest, parsed.unknown_sections), (Some(0x0102_0304_0506_0708), 0));
+    check(FIXTURE, "digest on a swim datagram", &hex(&datagram[without..]));
+    let without = datagram.len();
+    attach_revoked(&[], &mut datagram);
+    assert_eq!(datagram.len(), without);
+    attach_revoked(&[KeyId(0x8157_f998)], &mut datagram);
+    let parsed = parse(Kind::Swim, &datagram[HEADER_LEN..]).expect("well formed");
+    assert_eq!((parsed.revoked, parsed.unknown_sections), (vec![KeyId(0x8157_f998)], 0));
+    check(FIXTURE, "revoked key on a swim datagram", &hex(&datagram[without..]));
+    datagram.resize(1_232 - 16 - 11, 0);
+    attach_digest(0x0102_0304_0506_0708, &mut datagram);
+    assert_eq!(datagram.len(), 1_232 - 16 - 11, "there is no room for it");
+}
+
+#[test]
+fn sums_and_next() {
+    for (name, members) in [("sync: digests of 64", 1), ("sync: digests of 512", 10_000)] {
+        let digests = one_member().shortened(Fineness::for_members(members), 0x1234);
+        check_body(name, SyncBody::Buckets(Box::new(digests), 1_232));
+    }
+    let above = NameHash::from_bytes([0xab; 16]);
+    let next = SyncBody::Next { buckets: first_and_last(), above, longest: 1_232 };
+    check_body("sync: next", next);
+}
+
+/// Returns the first and the last of 64 buckets.
+fn first_and_last() -> BucketSet {
+    BucketSet::from_words(&[1 << 63 | 1]).expect("one word is possible")
+}
+
+/// Returns the digests of `n2@host`.
+fn one_member() -> Digests {
+    let mut digests = Digests::default();
+    let hash = NameHash::of(&NodeName::parse("n2@host").expect("valid"));
+    digests.add(hash, Session::from_u64(0x5152_5354_5556_5758), 4);
+    digests
+}
+
+#[test]
+fn page() {
+    let page = SyncPage {
+        buckets: first_and_last(),
+        above: Some(NameHash::from_bytes([1; 16])),
+        up_to: NameHash::MAX,
+        complete: true,
+        waits_for_request: false,
+        rows: (vec![
+            SyncRow { version: 4, len: 300, ..row("n2@host", 3, 0) },
+            row("n3@host", 4, 5),
+        ]),
+    };
+    check_body("sync: page", SyncBody::Page(page));
+}
+
+/// The formula of the digests is part of the protocol.
+#[test]
+fn member_digest() {
+    check(FIXTURE, "member digest", &format!("{:016x}", one_member().all.to_u64()));
+}
+
+#[test]
+fn page_with_invalid_row_is_malformed() {
+    let mut nowhere = row("n2@host", 0, 0);
+    nowhere.update.endpoints = Endpoints::default();
+    let too_long = SyncRow { len: 16_385, ..row("n2@host", 0, 0) };
+    for bad in [row("n2@host", 0, 6), nowhere, too_long] {
+        let page = SyncPage {
+            buckets: BucketSet::default(),
+            above: None,
+            up_to: NameHash::default(),
+            complete: false,
+            waits_for_request: false,
+            rows: (vec![bad]),
+        };
+        let body = Body::Sync(SyncBody::Page(page));
+        let mut datagram = Vec::new();
+        body.append_to(&sender(), &mut datagram);
+        assert!(parse(Kind::Sync, &datagram).is_err());
+    }
+}
