@@ -1,6 +1,6 @@
 //! The counters of a node.
 
-use crate::numbered;
+use crate::types::numbered;
 
 numbered! {
     /// Why a datagram was dropped.

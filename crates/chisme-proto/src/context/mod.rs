@@ -12,50 +12,14 @@ use std::time::Duration;
 use rand::RngExt;
 use rand::rngs::ChaCha8Rng;
 
-use crate::membership::{Entry, Id, Me, Members};
-use crate::types::{Digest, Digests, LAST_INCARNATION, NameHash, Status, is_allowed};
-use crate::wire::{Body, ProbeNumber, Proof, Sender};
+use crate::membership::{Entry, Me, Members, Peer};
+use crate::types::{Digest, Digests, Id, ProbeNumber, Status, is_allowed};
+use crate::wire::{Body, Proof};
 use crate::{
-    Config, Counters, Endpoints, Event, LifelineId, MemberState, Output, Question, Session,
-    StopReason,
+    Config, Counters, Endpoints, Event, Instant, LifelineId, Output, Question, Session, StopReason,
 };
 
-pub use timers::Instant;
 pub(crate) use timers::{LONG_STOP, Timer, Timers};
-
-/// A session this far ahead comes from a broken clock.
-const TEN_YEARS_MILLIS: u64 = 10 * 365 * 24 * 3600 * 1000;
-
-/// The first of January 2025. An earlier clock was never set.
-const YEAR_2025_MILLIS: u64 = 1_735_689_600_000;
-
-/// The sender of an authentic datagram, and the source address.
-#[derive(Clone, Debug)]
-pub(crate) struct Peer {
-    pub(crate) from: SocketAddr,
-    pub(crate) hash: NameHash,
-    pub(crate) session: Session,
-    pub(crate) sender: Sender,
-    /// Whether the datagram answers one that this node has just sent. Then its sender receives at its address, and the
-    /// datagram is new.
-    pub(crate) is_proved: bool,
-}
-
-impl Peer {
-    /// Returns the status that the sender has as it sends.
-    pub(crate) fn status(&self) -> Status {
-        Status::new(MemberState::Alive, self.sender.incarnation.min(LAST_INCARNATION))
-    }
-
-    /// Returns the endpoints that the sender advertises, or else its source address.
-    pub(crate) fn endpoints(&self) -> Endpoints {
-        if self.sender.endpoints.is_empty() {
-            Endpoints::one(self.from)
-        } else {
-            self.sender.endpoints
-        }
-    }
-}
 
 /// A process that has echoed a challenge, and wants to be a member.
 #[derive(Debug)]
@@ -242,10 +206,8 @@ impl<'a> Context<'a> {
         digests
     }
 
-    /// Returns whether a session is more than ten years ahead of this node's clock. If all clocks were wrong at the
-    /// start and are corrected later, the members must not lose each other.
+    /// Returns whether a session is more than ten years ahead of this node's clock.
     pub(crate) fn is_too_far(&self, session: Session) -> bool {
-        let today = self.me.clock.unix_millis(self.now).max(self.me.clock.started);
-        session.unix_millis() > today.max(YEAR_2025_MILLIS).saturating_add(TEN_YEARS_MILLIS)
+        self.me.clock.is_too_far(session, self.now)
     }
 }

@@ -1,52 +1,10 @@
-//! Time as the state machine sees it, and the timers of a node.
+//! The timers of a node, and the detection of a stalled process from a late timer.
 
-use std::ops::{Add, Sub};
 use std::time::Duration;
 
-use crate::RequestId;
-use crate::membership::Index;
-use crate::types::NameHash;
+use crate::types::{Index, NameHash};
 use crate::wire::Nonce;
-
-/// A moment, in nanoseconds since a start that the driver chose.
-///
-/// It must never go back. It says nothing about the time of day.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Instant(u64);
-
-impl Instant {
-    /// Returns the moment `nanos` nanoseconds after the driver's start.
-    pub const fn from_nanos(nanos: u64) -> Self {
-        Self(nanos)
-    }
-
-    /// Returns the nanoseconds since the driver's start.
-    pub const fn as_nanos(self) -> u64 {
-        self.0
-    }
-
-    /// Returns the time from `earlier` to `self`, or zero if `earlier` is later.
-    pub const fn saturating_since(self, earlier: Self) -> Duration {
-        Duration::from_nanos(self.0.saturating_sub(earlier.0))
-    }
-}
-
-impl Add<Duration> for Instant {
-    type Output = Self;
-
-    fn add(self, duration: Duration) -> Self {
-        let nanos = u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
-        Self(self.0.saturating_add(nanos))
-    }
-}
-
-impl Sub for Instant {
-    type Output = Duration;
-
-    fn sub(self, earlier: Self) -> Duration {
-        self.saturating_since(earlier)
-    }
-}
+use crate::{Instant, RequestId};
 
 /// A timeout that comes later than this means that the process was stopped, not busy.
 const STALL: Duration = Duration::from_millis(500);

@@ -5,7 +5,8 @@
 //! key to the name of the cluster: another cluster is the same as another cookie.
 
 use super::{Key, KeyId, StretchedCookie};
-use crate::{ClusterName, Instant, numbered};
+use crate::types::numbered;
+use crate::{ClusterName, Instant};
 
 /// The limit of keys that a ring accepts besides the one that seals.
 pub const MAX_ACCEPTED_KEYS: usize = 4;
@@ -56,6 +57,15 @@ pub struct KeyStatus {
     pub encrypts: bool,
     /// When it last opened a datagram.
     pub last_used: Option<Instant>,
+}
+
+/// The report of a member about its keys.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeyReport {
+    /// The keys that open its datagrams, the one that seals first.
+    pub keys: Vec<KeyId>,
+    /// Whether its next start finds the cookie with which it seals.
+    pub saved: bool,
 }
 
 impl KeyRing {

@@ -7,4 +7,4 @@ mod keyring;
 pub use cookie::{Cookie, CookieError, StretchedCookie};
 pub(crate) use key::{Key, NONCE_LEN, TAG_LEN};
 pub use key::{KeyId, ParseKeyIdError};
-pub use keyring::{Encryption, KeyRing, KeyStatus, MAX_ACCEPTED_KEYS};
+pub use keyring::{Encryption, KeyReport, KeyRing, KeyStatus, MAX_ACCEPTED_KEYS};

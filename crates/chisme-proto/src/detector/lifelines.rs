@@ -6,7 +6,8 @@
 use std::time::Duration;
 
 use crate::context::{Action, Carrier, Context, Timer};
-use crate::membership::{Id, Index, StatusChange};
+use crate::membership::StatusChange;
+use crate::types::{Id, Index};
 use crate::wire::Body;
 use crate::{Instant, LifelineId, Output, Usage};
 

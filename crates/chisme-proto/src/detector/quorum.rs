@@ -12,9 +12,9 @@ use std::time::Duration;
 
 use rand::RngExt;
 
-use crate::context::{Context, Peer, Timer};
-use crate::membership::{Entry, Index, long_silence};
-use crate::types::Evidence;
+use crate::context::{Context, Timer};
+use crate::membership::{Entry, Peer, long_silence};
+use crate::types::{Evidence, Index};
 use crate::wire::{Body, Token};
 use crate::{Answering, Detector, Event, Instant, MemberState, Output, Reach, Usage};
 

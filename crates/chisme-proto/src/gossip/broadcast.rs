@@ -7,7 +7,8 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::context::{Audience, Context, Timer};
-use crate::membership::{Entry, Id, StatusChange};
+use crate::membership::{Entry, StatusChange};
+use crate::types::Id;
 use crate::{Instant, MemberState};
 
 /// The pause after updates were forwarded, before others are. When hundreds of nodes start together, each datagram carries the

@@ -4,11 +4,14 @@ use std::net::{IpAddr, SocketAddr};
 
 #[cfg(doc)]
 use super::Output;
-use super::RequestId;
+use crate::RequestId;
 use crate::{
     Encryption, Endpoints, Identity, KeyId, KeyRing, MessageKind, NodeName, RecordEdit,
     StretchedCookie,
 };
+
+/// The limit of contacts in one [`Command::Connect`].
+pub const MAX_CONTACTS: usize = 64;
 
 /// A request of the embedder to a running node.
 #[derive(Clone, Debug)]
@@ -18,7 +21,7 @@ pub enum Command {
     Connect {
         /// The number that the report will have.
         request: RequestId,
-        /// At most [`MAX_CONTACTS`](crate::MAX_CONTACTS). The node does not dial others, and reports `NoAnswer` for them.
+        /// At most [`MAX_CONTACTS`]. The node does not dial others, and reports `NoAnswer` for them.
         contacts: Vec<Contact>,
     },
     /// Measure the round trip to a member: [`Output::Ponged`].

@@ -9,6 +9,9 @@ use crate::{
     Session,
 };
 
+/// The limit of source addresses with reports of their own about rejected datagrams.
+pub const MAX_REJECTION_SOURCES: usize = 256;
+
 /// One member as this node sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -101,7 +104,7 @@ pub enum Event {
         observed: Option<SocketAddr>,
     },
     /// Datagrams were rejected. There is at most one such event for each source address in ten seconds,
-    /// for at most [`MAX_REJECTION_SOURCES`](crate::MAX_REJECTION_SOURCES) sources at a time.
+    /// for at most [`MAX_REJECTION_SOURCES`] sources at a time.
     Rejected {
         /// The source address.
         from: SocketAddr,

@@ -7,13 +7,15 @@ mod reports;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::membership::Index;
-use crate::wire::ProbeNumber;
-use crate::{Instant, KeyId, PublishError, Received, RecordError, StretchedCookie, numbered};
+use crate::types::{Index, ProbeNumber, numbered};
+use crate::{Instant, KeyId, PublishError, Received, RecordError, RequestId, StretchedCookie};
 
-pub use command::{Command, Contact, KeyChange, Sibling};
-pub use event::{Event, MemberView, NodeStatus, Reach};
-pub use reports::{ContactReport, ContactResult, KeyReport, MemberKeys, Refusal};
+pub use command::{Command, Contact, KeyChange, MAX_CONTACTS, Sibling};
+pub use event::{Event, MAX_REJECTION_SOURCES, MemberView, NodeStatus, Reach};
+pub use reports::{ContactReport, ContactResult, MemberKeys, Refusal};
+
+/// The limit of seed addresses that a node keeps. It drops the others.
+pub const MAX_SEEDS: usize = 256;
 
 /// An input of a node: see [`Node::handle_input`](crate::Node::handle_input).
 #[derive(Debug)]
@@ -40,7 +42,7 @@ pub enum Input<'a> {
     /// A request of the embedder.
     Command(Command),
     /// The answer to [`Output::ResolveSeeds`]: all addresses that the seeds stand for now.
-    /// At most [`MAX_SEEDS`](crate::MAX_SEEDS) are kept.
+    /// At most [`MAX_SEEDS`] are kept.
     SeedsResolved(Vec<Contact>),
     /// The moment of [`Node::poll_timeout`](crate::Node::poll_timeout) has come.
     Timeout,
@@ -56,10 +58,6 @@ pub struct Question {
 /// Names a TCP connection that this node keeps to a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LifelineId(pub u64);
-
-/// Names a request, so that its answer can be told from others. The driver chooses a number that no open request has.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct RequestId(pub u64);
 
 /// An output of a node: something that the driver has to do.
 #[derive(Debug)]

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::net::SocketAddr;
 
-use crate::{KeyId, NameKind, NodeName, VersionRange};
+use crate::{KeyReport, NameKind, NodeName, VersionRange};
 
 /// The report about one address that was dialled.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -123,13 +123,4 @@ pub struct MemberKeys {
     pub name: NodeName,
     /// None if it did not answer within 5 seconds.
     pub report: Option<KeyReport>,
-}
-
-/// The report of a member about its keys.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct KeyReport {
-    /// The keys that open its datagrams, the one that seals first.
-    pub keys: Vec<KeyId>,
-    /// Whether its next start finds the cookie with which it seals.
-    pub saved: bool,
 }

@@ -10,9 +10,9 @@ use std::time::Duration;
 use rand::RngExt;
 
 use super::Join;
-use crate::context::{Action, Context, Newcomer, Peer, Timer};
+use crate::context::{Action, Context, Newcomer, Timer};
 use crate::limit::OncePer;
-use crate::membership::Entry;
+use crate::membership::{Entry, Peer};
 use crate::types::{NameHash, Status};
 use crate::wire::{Body, Notice, Token, Update};
 use crate::{Event, Instant, MemberState, NodeName, Refusal, Session, StopReason, Usage};

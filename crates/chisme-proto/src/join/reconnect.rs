@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use rand::RngExt;
 
-use crate::context::{Action, Context, Peer, Timer};
-use crate::membership::{Entry, StatusChange};
+use crate::context::{Action, Context, Timer};
+use crate::membership::{Entry, Peer, StatusChange};
 use crate::wire::Introduction;
 use crate::{Instant, MemberState};
 

@@ -7,9 +7,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::{Join, Why};
-use crate::context::{Context, Peer, Timer};
+use crate::context::{Context, Timer};
 use crate::limit::Rate;
-use crate::membership::Entry;
+use crate::membership::{Entry, Peer};
 use crate::wire::{HelloAck, Nonce};
 
 /// How many Hellos of newcomers a node answers without a referral.

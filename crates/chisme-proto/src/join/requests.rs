@@ -7,9 +7,9 @@ use std::time::Duration;
 use rand::RngExt;
 
 use super::{Attempt, Join, Why};
-use crate::context::{Context, Peer, Timer};
-use crate::membership::Id;
-use crate::types::{NameHash, canonical, is_usable};
+use crate::context::{Context, Timer};
+use crate::membership::Peer;
+use crate::types::{Id, NameHash, canonical, is_usable};
 use crate::wire::{Body, HelloAck, Nonce, Token};
 use crate::{
     Contact, ContactReport, ContactResult, Instant, MAX_CONTACTS, NodeName, Output, RequestId,

@@ -4,63 +4,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bincode::{BorrowDecode, Encode};
-
 use super::addresses::{Addresses, Whereabouts};
-use crate::types::{NameHash, Status};
+use crate::types::{Id, Index, NameHash, Status};
 use crate::wire::{PeerRef, Published, Update};
 use crate::{Endpoints, Instant, MemberState, NodeName, Session};
 
 /// How long after its return a member counts as hard to reach.
 const HARD_TO_REACH: Duration = Duration::from_secs(300);
-
-/// A member in 16 bytes, `Copy`. The place in the member table stands for the name, so that comparing names is
-/// comparing numbers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Id {
-    pub(crate) session: Session,
-    pub(crate) index: Index,
-}
-
-/// The place of a member in the table, and how often the place was given to another name. So a message about
-/// a forgotten name does not mean its successor.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, BorrowDecode)]
-#[bincode(crate = "crate::wire::codec")]
-pub(crate) struct Index(u32);
-
-/// The bits of an index that are its place.
-const PLACE_BITS: u32 = 24;
-
-impl Index {
-    /// The place of this node, which no other member has.
-    pub(crate) const OWN: Self = Self(0);
-
-    /// Stands for a node that is no member.
-    pub(crate) const STRANGER: Self = Self(u32::MAX);
-
-    /// A place that nobody had before.
-    pub(crate) const fn first(place: u32) -> Self {
-        assert!(place < 1 << PLACE_BITS, "members are bounded far below that");
-        Self(place)
-    }
-
-    /// The same place for the next name.
-    pub(crate) const fn next(self) -> Self {
-        Self(self.0.wrapping_add(1 << PLACE_BITS))
-    }
-
-    pub(crate) const fn to_u32(self) -> u32 {
-        self.0
-    }
-
-    pub(crate) const fn from_u32(number: u32) -> Self {
-        Self(number)
-    }
-
-    pub(crate) const fn place(self) -> usize {
-        (self.0 & ((1 << PLACE_BITS) - 1)) as usize
-    }
-}
 
 /// A member, under the newest session that this node has accepted.
 #[derive(Clone, Debug)]

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use super::{Entry, Id, Index, Members};
-use crate::types::Evidence;
+use super::{Entry, Members};
+use crate::types::{Evidence, Id, Index};
 use crate::{Event, Instant, MemberState, MemberView, Record};
 
 impl Entry {

@@ -3,8 +3,7 @@
 //! They are spread over 512 short lists by the first bits of their hashes, which are evenly distributed. So a new member
 //! moves a few others, and a search reads one list, also if there are thousands of members.
 
-use super::Index;
-use crate::types::{BucketSet, NameHash, digest};
+use crate::types::{BucketSet, Index, NameHash, digest};
 
 /// The number of lists, and the bits of a hash that choose one.
 const LISTS: usize = 1 << LIST_BITS;
@@ -85,7 +84,7 @@ impl Order {
 
     pub(super) fn insert(&mut self, position: Position, hash: NameHash, index: Index) {
         let rows = &mut self.lists[position.list];
-        super::table::grow(rows);
+        grow(rows);
         rows.insert(position.nth, Row { prefix: prefix_of(hash), index });
         self.len += 1;
     }
@@ -138,4 +137,11 @@ const fn prefix_of(hash: NameHash) -> u32 {
 
 const fn list_of(hash: NameHash) -> usize {
     (hash.high() >> (64 - LIST_BITS)) as usize
+}
+
+/// Makes room for another item. A list of thousands would otherwise take up to twice the memory that it needs.
+pub(super) fn grow<T>(list: &mut Vec<T>) {
+    if list.len() == list.capacity() {
+        list.reserve_exact(list.len() / 8 + 8);
+    }
 }

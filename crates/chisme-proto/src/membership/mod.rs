@@ -7,11 +7,13 @@ mod entry;
 mod events;
 mod hash_order;
 mod local_member;
+mod peer;
 mod table;
 #[cfg(test)]
 mod tests;
 
 pub(crate) use churn::Churn;
-pub(crate) use entry::{Entry, Id, Index};
+pub(crate) use entry::Entry;
 pub(crate) use local_member::{Me, long_silence};
+pub(crate) use peer::Peer;
 pub(crate) use table::{Members, StatusChange};

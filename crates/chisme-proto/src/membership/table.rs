@@ -12,9 +12,9 @@ use rand::rngs::ChaCha8Rng;
 use rand::seq::IndexedRandom;
 
 use super::addresses::Addresses;
-use super::hash_order::{List, Order, Position};
-use super::{Churn, Entry, Id, Index};
-use crate::types::{BucketSet, Digests, NameHash, Status};
+use super::hash_order::{List, Order, Position, grow};
+use super::{Churn, Entry};
+use crate::types::{BucketSet, Digests, Id, Index, NameHash, Status};
 use crate::wire::{PeerRef, Published, Update};
 use crate::{Endpoints, Event, Instant, MemberState, NodeName, Session};
 
@@ -469,12 +469,5 @@ impl Members {
         self.change(id.index, |entry| entry.record = Some(published));
         let view = self.at(id.index)?.view()?;
         if view.state.is_up() { Some(Event::Updated(view)) } else { None }
-    }
-}
-
-/// Makes room for another item. A list of thousands would otherwise take up to twice the memory that it needs.
-pub(super) fn grow<T>(list: &mut Vec<T>) {
-    if list.len() == list.capacity() {
-        list.reserve_exact(list.len() / 8 + 8);
     }
 }

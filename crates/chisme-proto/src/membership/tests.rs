@@ -7,7 +7,7 @@ use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
 
 use super::*;
-use crate::types::{BucketSet, Digests, Evidence, Fineness, NameHash, Status};
+use crate::types::{BucketSet, Digests, Evidence, Fineness, Id, NameHash, Status};
 use crate::wire::{Published, Stamp};
 use crate::{Endpoints, Event, Instant, MemberState, NodeName, Record, Session};
 

@@ -6,8 +6,7 @@ use std::sync::Arc;
 use super::Records;
 use super::fetch::{Begin, Put};
 use crate::context::{Context, Spread, Timer};
-use crate::membership::Id;
-use crate::types::NameHash;
+use crate::types::{Id, NameHash};
 use crate::wire::envelope::MAX_DATAGRAM;
 use crate::wire::{
     Body, Published, RecordBody, RecordKey, RecordPart, RecordQuestion, RecordRow, Stamp, SyncPage,

@@ -5,8 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::membership::Id;
-use crate::types::NameHash;
+use crate::types::{Id, NameHash};
 use crate::wire::{RecordPart, RecordQuestion, RecordRow, fragment_range, fragments};
 use crate::{Instant, Usage};
 

@@ -6,8 +6,7 @@ use proptest::collection::{btree_map, vec};
 use proptest::prelude::{Just, Strategy, any, prop_oneof, proptest};
 
 use super::fetch::{ASK_AGAIN, Begin, Fetches, MAX_FETCHES, MAX_LARGE_FETCHES, Put};
-use crate::membership::{Id, Index};
-use crate::types::NameHash;
+use crate::types::{Id, Index, NameHash};
 use crate::wire::{
     FRAGMENT_BYTES, Published, RecordKey, RecordPart, RecordRow, Stamp, fragments,
     record_from_bytes, record_to_bytes,

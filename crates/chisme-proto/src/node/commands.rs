@@ -2,7 +2,7 @@
 
 use super::{Node, Phase};
 use crate::context::{Spread, Timer};
-use crate::membership::{Churn, admission};
+use crate::membership::Churn;
 use crate::types::{Evidence, NameHash, Status};
 use crate::wire::Update;
 use crate::{Command, Event, Identity, MemberState, NodeName, Output, RecordEdit, RequestId};
@@ -100,7 +100,7 @@ impl Node {
         {
             return false;
         }
-        let judgement = self.run(|_, cx| admission::judge(update, cx));
+        let judgement = self.admission().judge(update);
         self.admit_or_ask(update, judgement)
     }
 }

@@ -3,9 +3,10 @@
 use std::net::SocketAddr;
 
 use super::{Components, Node, Phase};
-use crate::context::{Carrier, Context, Newcomer, Peer};
+use crate::context::{Carrier, Context, Newcomer};
 use crate::join::NextStep;
-use crate::membership::Id;
+use crate::membership::Peer;
+use crate::types::Id;
 use crate::wire::{Body, Hello, HelloAck, RefusalBody, Welcome};
 
 impl Node {

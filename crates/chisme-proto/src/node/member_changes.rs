@@ -6,8 +6,8 @@ use super::{Components, Node};
 use crate::context::{Audience, Context, Spread, Timer};
 use crate::gossip::broadcast;
 use crate::join::reconnect;
-use crate::membership::{Id, StatusChange};
-use crate::types::Status;
+use crate::membership::StatusChange;
+use crate::types::{Id, Status};
 use crate::wire::Update;
 use crate::{Endpoints, Output};
 

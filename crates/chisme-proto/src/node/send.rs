@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use super::Node;
 use crate::context::{Carrier, FirstPing};
-use crate::membership::Id;
+use crate::types::Id;
 use crate::wire::{Body, MessageBody};
 use crate::{Event, Output, Question, Session};
 

@@ -3,12 +3,12 @@
 //! `filter` judges each update before it changes the member table.
 
 use super::Node;
-use crate::context::{Peer, Spread};
+use crate::context::Spread;
 use crate::detector::swim::Written;
 use crate::detector::verifier::Reached;
-use crate::membership::admission::{self, Judgement};
-use crate::membership::{Entry, Id};
-use crate::types::Evidence;
+use crate::membership::admission::Judgement;
+use crate::membership::{Entry, Peer};
+use crate::types::{Evidence, Id};
 use crate::wire::{Body, Message, MessageBody, Packet, RecordBody, SyncBody, SyncPage, Update};
 use crate::{MemberState, Rejection};
 
@@ -96,7 +96,7 @@ impl Node {
         }
         let endpoints = self.run(|_, cx| cx.restrict(update.endpoints));
         let update = &Update { endpoints, ..update.clone() };
-        let judgement = self.run(|_, cx| admission::judge_update(update, by, cx));
+        let judgement = self.admission().judge_update(update, by);
         if !self.admit_or_ask(update, judgement) {
             return;
         }
@@ -131,7 +131,7 @@ impl Node {
 
     /// Applies the update about a newer session of a name, whose holder does not answer any more.
     pub(super) fn take_report(&mut self, update: &Update) {
-        let judgement = self.run(|_, cx| admission::judge_unproved(update, cx));
+        let judgement = self.admission().judge_unproved(update);
         if self.admit_or_ask(update, judgement) {
             self.take_update(update, Spread::Yes);
         }

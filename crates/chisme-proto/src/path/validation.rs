@@ -15,9 +15,10 @@ use std::time::Duration;
 
 use rand::RngExt;
 
-use crate::context::{Context, Peer, Timer};
+use crate::context::{Context, Timer};
 use crate::limit::{Budget, OncePer, Rate};
-use crate::membership::{Entry, Id, Index};
+use crate::membership::{Entry, Peer};
+use crate::types::{Id, Index};
 use crate::wire::{Body, Echo, Token};
 use crate::{Instant, MemberState, Session, Usage};
 

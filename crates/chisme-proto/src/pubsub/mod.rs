@@ -17,9 +17,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::context::{Context, Peer, Spread, Timer};
+use crate::context::{Context, Spread, Timer};
 use crate::limit::{Budget, Rate};
-use crate::membership::{Id, Me};
+use crate::membership::{Me, Peer};
+use crate::types::Id;
 use crate::wire::envelope::MAX_DATAGRAM;
 use crate::wire::{Body, MessageBody, Origin, Sent, encoded_len};
 use crate::{Instant, MessageKind, NodeName, Output, Received, Usage};

@@ -5,11 +5,9 @@ use std::time::Duration;
 use super::log::KEPT_FOR;
 use super::{Bundles, Messages, Stream};
 use crate::context::{Context, Timer};
-use crate::membership::{Entry, Id, Index};
-use crate::types::{
-    MAX_LATEST_MESSAGE_BYTES, MAX_MESSAGE_BYTES, MAX_NUMBER, MAX_PART_BYTES, MAX_TOPIC_BYTES,
-};
-use crate::wire::{Origin, Sent, encoded_len};
+use crate::membership::Entry;
+use crate::types::{Id, Index, MAX_LATEST_MESSAGE_BYTES, MAX_MESSAGE_BYTES, MAX_TOPIC_BYTES};
+use crate::wire::{MAX_NUMBER, MAX_PART_BYTES, Origin, Sent, encoded_len};
 use crate::{Instant, MessageKind, Output, PublishError, RequestId};
 
 /// The limit of messages of this node that wait until others have them.

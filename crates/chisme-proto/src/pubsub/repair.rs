@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use super::{Bundles, Messages};
 use crate::context::{Context, Timer};
-use crate::membership::{Entry, Id};
+use crate::membership::Entry;
+use crate::types::Id;
 use crate::wire::{Body, MessageBody, MissingRange, Origin};
 use crate::{Instant, Output, Received};
 

@@ -10,10 +10,10 @@ use std::time::Duration;
 use super::latest::Put;
 use super::log::KEPT_FOR;
 use super::{MAX_AHEAD, Messages, Stream, is_up};
-use crate::context::{Context, Peer, Spread, Timer};
+use crate::context::{Context, Spread, Timer};
 use crate::limit::{Rate, TokenBucket};
-use crate::membership::{Entry, Id, StatusChange};
-use crate::types::{Digest, NameHash};
+use crate::membership::{Entry, Peer, StatusChange};
+use crate::types::{Digest, Id, NameHash};
 use crate::wire::envelope::MAX_DATAGRAM;
 use crate::wire::{
     Body, LatestRow, MessageBody, MissingRange, Origin, StreamPage, StreamRow, encoded_len,

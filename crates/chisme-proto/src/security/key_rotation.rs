@@ -11,9 +11,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::Transport;
-use crate::context::{Context, Peer, Timer};
-use crate::membership::{Entry, Id, Members};
-use crate::types::NameHash;
+use crate::context::{Context, Timer};
+use crate::membership::{Entry, Members, Peer};
+use crate::types::{Id, NameHash};
 use crate::wire::{Body, KeyOrder, KeysBody};
 use crate::{Instant, KeyChange, KeyId, KeyReport, MemberKeys, Output, RequestId, Session, Usage};
 

@@ -13,11 +13,11 @@ use std::time::Duration;
 
 use zeroize::Zeroizing;
 
-use crate::context::{Action, Context, Peer};
+use crate::context::{Action, Context};
 use crate::crypto::{Key, TAG_LEN};
 use crate::limit::OncePer;
-use crate::membership::Index;
-use crate::types::{NameHash, is_usable};
+use crate::membership::Peer;
+use crate::types::{Index, NameHash, is_usable};
 use crate::wire::envelope::{self, Header, Opened, Salt, Sequence};
 use crate::wire::{self, Body, Challenge, Hello, Kind, Notice, RefusalBody};
 use crate::{Event, KeyId, KeyRing, Output, Rejection, Session, Usage};

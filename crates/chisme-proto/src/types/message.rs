@@ -1,18 +1,12 @@
-//! A message to all members, and the datagrams in which it travels. `messages` spreads it.
+//! A pub/sub message as publishers and subscribers see it, and its limits. `pubsub` spreads it.
 
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use bincode::{BorrowDecode, Encode};
-
-use super::NameHash;
 use crate::{NodeName, Session};
 
 /// The longest message, in bytes of topic and data together.
 pub const MAX_MESSAGE_BYTES: usize = 16 * 1024;
-
-/// The longest part of a message, in bytes of topic and data together. It fits one datagram of any member, whatever its name.
-pub(crate) const MAX_PART_BYTES: usize = 800;
 
 /// The longest latest message, in bytes of topic and data together. It fits one datagram, unless the names of the members have
 /// more than 80 bytes.
@@ -24,9 +18,6 @@ pub const MAX_TOPIC_BYTES: usize = 128;
 /// The limit of topics with a latest message, and of the bytes of these messages together.
 pub const MAX_LATEST_TOPICS: usize = 256;
 pub(crate) const MAX_LATEST_BYTES: usize = 64 * 1024;
-
-/// A sender uses lower numbers and versions only. So no sum of two of them overflows.
-pub(crate) const MAX_NUMBER: u64 = 1 << 62;
 
 /// Whether a message replaces an earlier one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,157 +101,4 @@ pub enum PublishError {
     /// Not enough members have said within 5 s that they have the message. Some may have it.
     #[error("no two members have confirmed the message within 5 s; some may have it")]
     NotConfirmed,
-}
-
-/// A sender in one of its sessions. It numbers its messages from 1.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, BorrowDecode)]
-#[bincode(crate = "crate::wire::codec")]
-pub(crate) struct Origin {
-    pub(crate) hash: NameHash,
-    pub(crate) session: Session,
-}
-
-/// A message as it travels, or a part of one that is too long for a datagram.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
-#[bincode(crate = "crate::wire::codec")]
-pub(crate) struct Sent {
-    pub(crate) origin: Origin,
-    /// Each part has a number of its own. The message has that of its first part.
-    pub(crate) number: u64,
-    pub(crate) parts_before: u8,
-    pub(crate) parts_after: u8,
-    /// The version of the topic, if the message replaces its latest one, else 0.
-    pub(crate) version: u64,
-    pub(crate) topic: String,
-    pub(crate) data: Box<[u8]>,
-}
-
-impl Sent {
-    /// Returns the length of topic and data.
-    pub(crate) fn len(&self) -> usize {
-        self.topic.len() + self.data.len()
-    }
-
-    /// Returns the number of the last part of the message.
-    pub(crate) fn last_part(&self) -> u64 {
-        self.number + u64::from(self.parts_after)
-    }
-
-    fn is_sound(&self) -> bool {
-        let has_other_parts = self.parts_before > 0 || self.parts_after > 0;
-        if self.version > 0 && has_other_parts {
-            return false;
-        }
-        if self.number == 0 || self.number.max(self.version) >= MAX_NUMBER {
-            return false;
-        }
-        let has_topic = (1..=MAX_TOPIC_BYTES).contains(&self.topic.len());
-        has_topic && self.len() <= MAX_LATEST_MESSAGE_BYTES
-    }
-
-    /// Returns the message as its readers get it, with the data of all its parts.
-    pub(crate) fn to_message(&self, from: &NodeName, kind: MessageKind, data: &[u8]) -> Message {
-        Message {
-            from: from.clone(),
-            session: self.origin.session,
-            number: self.number,
-            topic: self.topic.as_str().into(),
-            data: data.into(),
-            kind,
-        }
-    }
-}
-
-/// "Send me these messages": from one number to another, both included.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, BorrowDecode)]
-#[bincode(crate = "crate::wire::codec")]
-pub(crate) struct MissingRange {
-    pub(crate) origin: Origin,
-    pub(crate) first: u64,
-    pub(crate) last: u64,
-}
-
-/// The last number of a sender, as far as a member knows.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
-#[bincode(crate = "crate::wire::codec")]
-pub(crate) struct StreamRow {
-    pub(crate) name: NodeName,
-    pub(crate) session: Session,
-    pub(crate) last: u64,
-    /// The first number that concerns the newcomer that has asked. 0 if the sender of the row does not know it.
-    pub(crate) first: u64,
-    /// For how many seconds others may still lack the last message, even if its sender is gone.
-    pub(crate) needed_for: u8,
-}
-
-impl StreamRow {
-    fn is_sound(&self) -> bool {
-        (1..MAX_NUMBER).contains(&self.last) && self.first <= self.last + 1
-    }
-}
-
-/// Some of the last numbers that a member knows, those that changed last first.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
-#[bincode(crate = "crate::wire::codec")]
-pub(crate) struct StreamPage {
-    /// The digest of the last numbers of all senders that are up, or whose last message others may lack.
-    pub(crate) digest: u64,
-    /// The digest of all latest messages.
-    pub(crate) latest: u64,
-    /// How many rows come before these, if somebody has asked for the page.
-    pub(crate) after: Option<u16>,
-    /// Whether no row comes after these, and the sender is no newcomer.
-    pub(crate) is_last: bool,
-    pub(crate) rows: Vec<StreamRow>,
-}
-
-/// The latest message of a topic, with the name of its sender, which may be gone.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
-#[bincode(crate = "crate::wire::codec")]
-pub(crate) struct LatestRow {
-    pub(crate) from: NodeName,
-    pub(crate) sent: Sent,
-}
-
-impl LatestRow {
-    fn is_sound(&self) -> bool {
-        let is_from_sender = self.sent.origin.hash == NameHash::of(&self.from);
-        is_from_sender && self.sent.version > 0 && self.sent.is_sound()
-    }
-}
-
-/// The content of a datagram of kind Message.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
-#[bincode(crate = "crate::wire::codec")]
-pub(crate) enum MessageBody {
-    /// New messages, which the receiver forwards.
-    New(Vec<Sent>),
-    /// Messages for which the receiver has asked.
-    Repeated(Vec<Sent>),
-    /// "I have these messages of yours."
-    Ack(Vec<u64>),
-    /// Asks for messages.
-    Missing(Vec<MissingRange>),
-    Streams(StreamPage),
-    /// Asks for the rows after the first ones. A newcomer says for how many milliseconds it has known the cluster.
-    Compare {
-        after: u16,
-        age: Option<u32>,
-    },
-    /// Asks for all latest messages.
-    AskLatest,
-    Latest(Vec<LatestRow>),
-}
-
-impl MessageBody {
-    /// Returns whether all numbers and lengths are such as a member can send.
-    pub(crate) fn is_sound(&self) -> bool {
-        match self {
-            Self::New(all) | Self::Repeated(all) => all.iter().all(Sent::is_sound),
-            Self::Missing(ranges) => ranges.iter().all(|range| range.first <= range.last),
-            Self::Streams(page) => page.rows.iter().all(StreamRow::is_sound),
-            Self::Latest(rows) => rows.iter().all(LatestRow::is_sound),
-            Self::Ack(_) | Self::Compare { .. } | Self::AskLatest => true,
-        }
-    }
 }

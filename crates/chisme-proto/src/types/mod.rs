@@ -3,19 +3,22 @@
 pub(crate) mod digest;
 mod endpoints;
 mod identity;
+mod ids;
 mod message;
 mod name;
+mod numbered;
 mod record;
 mod status;
+mod time;
+mod version;
 
 pub(crate) use digest::{BucketSet, Digest, Digests, Fineness, SHORT_BYTES, ShortDigests};
-pub use endpoints::{Endpoints, is_allowed};
+pub use endpoints::{DEFAULT_PORT, Endpoints, KERNEL_PORT, PORT_SPAN, is_allowed};
 pub(crate) use endpoints::{MAX_MORE, canonical, is_usable};
 pub use identity::{Identity, Session};
-pub(crate) use message::{
-    LatestRow, MessageBody, MissingRange, Origin, Sent, StreamPage, StreamRow,
-};
-pub(crate) use message::{MAX_LATEST_BYTES, MAX_NUMBER, MAX_PART_BYTES};
+pub use ids::RequestId;
+pub(crate) use ids::{Id, Index, ProbeNumber};
+pub(crate) use message::MAX_LATEST_BYTES;
 pub use message::{
     MAX_LATEST_MESSAGE_BYTES, MAX_LATEST_TOPICS, MAX_MESSAGE_BYTES, MAX_TOPIC_BYTES, Message,
     MessageKind, PublishError, Received,
@@ -23,9 +26,13 @@ pub use message::{
 pub use name::{
     ClusterName, MAX_CLUSTER_NAME_LEN, MAX_NAME_LEN, NameError, NameHash, NameKind, NodeName,
 };
+pub use numbered::UnknownName;
+pub(crate) use numbered::numbered;
 pub use record::{
     MAX_KEY_BYTES, MAX_RECORD_BYTES, MAX_SERVICE_NAME_BYTES, MAX_SERVICE_VERSION_BYTES,
     MAX_VALUE_BYTES, Record, RecordEdit, RecordError, Service, ServiceStatus,
 };
 pub use status::MemberState;
 pub(crate) use status::{Evidence, Incarnation, LAST_INCARNATION, Status};
+pub use time::Instant;
+pub use version::VersionRange;

@@ -1,10 +1,9 @@
-//! A record: tags and services, and how its owner changes it.
+//! A member's record: its tags and services, their limits, and edits. `metadata` spreads it.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
-use crate::wire::record_to_bytes;
-use crate::{UnknownName, numbered};
+use super::{UnknownName, numbered};
 
 /// The longest encoding of a record, in bytes.
 pub const MAX_RECORD_BYTES: usize = 16 * 1024;
@@ -244,16 +243,8 @@ impl Record {
         self
     }
 
-    /// Returns the length of the encoded record, in bytes. The limit is [`MAX_RECORD_BYTES`].
-    pub fn encoded_len(&self) -> usize {
-        record_to_bytes(self).len()
-    }
-
-    /// Checks every name, key and value, and the length of the whole.
-    ///
-    /// # Errors
-    /// [`RecordError`] quotes what is wrong, and names the limit.
-    pub fn check(&self) -> Result<(), RecordError> {
+    /// Checks every name, key and value. [`check`](Self::check) also checks the encoded length.
+    pub(crate) fn check_fields(&self) -> Result<(), RecordError> {
         check_map("tag", &self.tags)?;
         for (name, service) in &self.services {
             if *name != service.name {
@@ -261,23 +252,11 @@ impl Record {
             }
             service.check()?;
         }
-        let bytes = self.encoded_len();
-        if bytes > MAX_RECORD_BYTES { Err(RecordError::TooLarge { bytes }) } else { Ok(()) }
-    }
-
-    /// Returns the record after a change.
-    ///
-    /// # Errors
-    /// [`RecordError`] if the change asks for what is not there, or its result breaks a limit.
-    pub fn edited(&self, edit: RecordEdit) -> Result<Self, RecordError> {
-        let mut record = self.clone();
-        record.edit(edit)?;
-        record.check()?;
-        Ok(record)
+        Ok(())
     }
 
     /// Makes a change without a check of the limits.
-    fn edit(&mut self, edit: RecordEdit) -> Result<(), RecordError> {
+    pub(crate) fn edit(&mut self, edit: RecordEdit) -> Result<(), RecordError> {
         match edit {
             RecordEdit::Replace(other) => *self = other,
             RecordEdit::SetTags(tags) => self.tags = tags,

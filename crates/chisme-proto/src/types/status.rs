@@ -1,6 +1,6 @@
 //! Which of two statuses of a member counts. Rule 4: a higher incarnation overrides a Down.
 
-use crate::numbered;
+use super::numbered;
 
 numbered! {
     /// How this node sees a member.

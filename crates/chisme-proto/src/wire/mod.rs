@@ -5,6 +5,7 @@
 
 mod bodies;
 pub(crate) mod codec;
+mod encoded_record;
 pub(crate) mod envelope;
 mod shared_records;
 #[cfg(test)]
@@ -14,25 +15,29 @@ use std::borrow::Cow;
 
 use bincode::config::{Configuration, Limit, LittleEndian, Varint};
 
-use crate::{KeyId, MAX_RECORD_BYTES, numbered};
+use crate::types::numbered;
+use crate::{KeyId, MAX_RECORD_BYTES};
 use codec::{BorrowDecode, Encode, Value};
 use envelope::MAX_DATAGRAM;
 
-pub(crate) use crate::types::{
-    LatestRow, MessageBody, MissingRange, Origin, Sent, StreamPage, StreamRow,
-};
 pub use bodies::SwimMessage;
+pub(crate) use bodies::message::{
+    LatestRow, MAX_NUMBER, MAX_PART_BYTES, MessageBody, MissingRange, Origin, Sent, StreamPage,
+    StreamRow,
+};
 #[cfg(test)]
-pub(crate) use bodies::record::{FRAGMENT_BYTES, record_from_bytes};
+pub(crate) use bodies::record::FRAGMENT_BYTES;
 pub(crate) use bodies::record::{
-    Published, RecordBody, RecordKey, RecordPart, RecordQuestion, RecordRow, Stamp, fragment_range,
-    fragments, record_to_bytes,
+    RecordBody, RecordKey, RecordPart, RecordQuestion, RecordRow, Stamp, fragment_range, fragments,
 };
 pub(crate) use bodies::{
     Challenge, Echo, EchoReply, Hello, HelloAck, Introduction, KeyOrder, KeysBody, Message, Nonce,
-    Notice, Packet, PacketWriter, PeerRef, ProbeNumber, Proof, RefusalBody, SHORTEST_UPDATE,
-    Sender, SyncBody, SyncPage, SyncRow, Token, Update, Welcome,
+    Notice, Packet, PacketWriter, PeerRef, Proof, RefusalBody, SHORTEST_UPDATE, Sender, SyncBody,
+    SyncPage, SyncRow, Token, Update, Welcome,
 };
+#[cfg(test)]
+pub(crate) use encoded_record::record_from_bytes;
+pub(crate) use encoded_record::{Published, record_to_bytes};
 pub use shared_records::SharedRecords;
 
 numbered! {

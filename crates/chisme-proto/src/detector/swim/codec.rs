@@ -9,7 +9,7 @@ use bytes::{Buf, BufMut};
 use foca::{Header, Member, State};
 
 use crate::MemberState;
-use crate::membership::Index;
+use crate::types::Index;
 use crate::wire::codec::BorrowDecode;
 use crate::wire::{Malformed, Message, SHORTEST_UPDATE, decode_prefix, encode};
 

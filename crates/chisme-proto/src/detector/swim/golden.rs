@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 
 use super::{Swim, TRANSMISSIONS, Written};
 use crate::context::Audience;
-use crate::membership::{Id, Me, Members};
-use crate::types::{Evidence, Status};
+use crate::membership::{Me, Members};
+use crate::types::{Evidence, Id, Status};
 use crate::wire::tests::golden::{addr, check, hex, name};
 use crate::wire::{Message, Packet, PacketWriter, PeerRef, Update};
 use crate::{Detector, Endpoints, Identity, Instant, MemberState, Session};

@@ -27,9 +27,9 @@ use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
 use crate::context::{Audience, Context};
-use crate::membership::{Entry, Id, Index, Me, Members};
-use crate::types::{Incarnation, NameHash};
-use crate::wire::{Message, PeerRef, ProbeNumber, encoded_len};
+use crate::membership::{Entry, Me, Members};
+use crate::types::{Id, Incarnation, Index, NameHash, ProbeNumber};
+use crate::wire::{Message, PeerRef, encoded_len};
 use crate::{Detector, Usage};
 use codec::{Codec, NextLen, read_packet, to_foca, write_header};
 use pending::Untold;

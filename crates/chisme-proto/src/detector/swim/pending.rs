@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use crate::MemberState;
-use crate::membership::{Entry, Index, Members};
+use crate::membership::{Entry, Members};
+use crate::types::Index;
 use crate::wire::Update;
 
 /// The limit of leaves that wait as updates of their own. Further ones wait like other changes.

@@ -3,7 +3,8 @@
 use super::Swim;
 use super::codec::carries_updates;
 use crate::context::Context;
-use crate::membership::{Id, Index, Me, Members};
+use crate::membership::{Me, Members};
+use crate::types::{Id, Index};
 use crate::wire::{Body, Message, PacketWriter, Update};
 
 /// The limit of packets that each neighbour gets at once. They have room for about 300 updates.

@@ -6,8 +6,8 @@ use rand::RngExt;
 
 use super::{Probe, Swim, Written};
 use crate::context::{Context, FirstPing, Timer};
-use crate::membership::{Entry, Id, Index};
-use crate::types::Incarnation;
+use crate::membership::Entry;
+use crate::types::{Id, Incarnation, Index};
 use crate::wire::{Body, Message, encoded_len};
 
 /// The result of the last probe, and the next probe.

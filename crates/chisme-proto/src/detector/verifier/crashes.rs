@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use super::{FailureDetector, Inquiry};
 use crate::context::{Action, Context};
-use crate::membership::{Id, Index};
-use crate::types::{Evidence, Incarnation, Status};
+use crate::types::{Evidence, Id, Incarnation, Index, Status};
 use crate::{Instant, Question};
 
 /// A relay answers within so many round trips.

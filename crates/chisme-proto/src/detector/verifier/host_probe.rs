@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use super::{FailureDetector, Inquiry};
 use crate::context::Context;
-use crate::membership::{Entry, Id};
-use crate::wire::ProbeNumber;
+use crate::membership::Entry;
+use crate::types::{Id, ProbeNumber};
 use crate::{Instant, Output, Question, Usage};
 
 /// The pause between two questions to one kernel. Linux answers six at once, and then one a second to each host that asks. The

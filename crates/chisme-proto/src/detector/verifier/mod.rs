@@ -41,9 +41,8 @@ use std::time::Duration;
 
 use crate::context::{Action, Context, FirstPing, Timer};
 use crate::limit::OncePer;
-use crate::membership::{Id, Index, StatusChange};
-use crate::types::{Incarnation, NameHash, Status};
-use crate::wire::ProbeNumber;
+use crate::membership::StatusChange;
+use crate::types::{Id, Incarnation, Index, NameHash, ProbeNumber, Status};
 use crate::{Detector as Settings, Instant, MemberState, Usage};
 use crashes::{DOUBTED, QUICK_PAUSE, QUICK_PINGS, RefusedPings};
 use host_probe::{Kernels, contradicts_busy};

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use crate::Usage;
 use crate::context::Context;
-use crate::membership::{Entry, Id, Index};
-use crate::types::NameHash;
+use crate::membership::Entry;
+use crate::types::{Id, Index, NameHash};
 
 /// The node chooses its relays among so many times the members that it needs.
 const CHOICE: usize = 8;

@@ -6,9 +6,9 @@ use super::crashes::RefusedPings;
 use super::relays::Relays;
 use super::{FailureDetector, Inquiry};
 use crate::context::{Action, Context};
-use crate::membership::{Entry, Id};
-use crate::types::Incarnation;
-use crate::wire::{Body, Introduction, Message, PacketWriter, ProbeNumber};
+use crate::membership::Entry;
+use crate::types::{Id, Incarnation, ProbeNumber};
+use crate::wire::{Body, Introduction, Message, PacketWriter};
 use crate::{Detector as Settings, Endpoints, Instant, Question};
 
 /// Every fourth Ping also goes through relays, and every second one to a suspect.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::membership::{Id, Index};
+use crate::types::{Id, Index};
 use crate::{Instant, Session};
 
 /// No retransmission comes sooner than this: schedulers are not more exact.

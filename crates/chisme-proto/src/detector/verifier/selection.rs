@@ -9,7 +9,7 @@
 use rand::RngExt;
 
 use crate::context::Context;
-use crate::membership::Id;
+use crate::types::Id;
 
 /// How many members ask a suspect when others have suspected it for one suspicion timeout.
 const NEAR: usize = 3;

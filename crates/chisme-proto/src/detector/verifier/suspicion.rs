@@ -8,8 +8,7 @@ use std::time::Duration;
 use super::host_probe::{busy_until, contradicts_busy};
 use super::{FailureDetector, Inquiry, STAGGER, selection};
 use crate::context::{Action, Context, Timer};
-use crate::membership::Id;
-use crate::types::{Incarnation, Status};
+use crate::types::{Id, Incarnation, Status};
 use crate::wire::Update;
 use crate::{Detector as Settings, Instant, MemberState};
 

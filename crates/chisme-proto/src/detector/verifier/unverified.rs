@@ -12,8 +12,7 @@ use std::time::Duration;
 use super::{FailureDetector, MAX_ASKED};
 use crate::Instant;
 use crate::context::{Context, Timer};
-use crate::membership::Id;
-use crate::types::NameHash;
+use crate::types::{Id, NameHash};
 
 /// How many members are asked because one failed.
 const MORE: usize = 4;

@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use rand::RngExt;
 
-use crate::context::{Context, Peer, Spread, Timer};
+use crate::context::{Context, Spread, Timer};
 use crate::limit::{Budget, Rate, TokenBucket};
-use crate::membership::{Entry, Id, Index, StatusChange};
-use crate::types::{Fineness, NameHash};
+use crate::membership::{Entry, Peer, StatusChange};
+use crate::types::{Fineness, Id, Index, NameHash};
 use crate::wire::envelope::MAX_DATAGRAM;
 use crate::wire::{Body, SyncBody, SyncPage};
 use crate::{Instant, Usage};

@@ -10,8 +10,8 @@ use std::time::Duration;
 use super::{PAGES_TO_ONE, Sync};
 use crate::MemberState;
 use crate::context::{Action, Context, Timer};
-use crate::membership::{Entry, Id, Index};
-use crate::types::{BucketSet, NameHash, Status};
+use crate::membership::Entry;
+use crate::types::{BucketSet, Id, Index, NameHash, Status};
 use crate::wire::envelope::MAX_BODY;
 use crate::wire::{Body, SHORTEST_UPDATE, SyncBody, SyncPage, SyncRow, encoded_len};
 

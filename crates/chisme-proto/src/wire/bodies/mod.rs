@@ -1,5 +1,6 @@
 //! The payload of each kind of datagram except Record, field by field as it stands on the wire.
 
+pub(super) mod message;
 pub(super) mod record;
 
 use std::net::SocketAddr;
@@ -8,10 +9,12 @@ use bincode::{BorrowDecode, Encode};
 use bytes::{Buf, BufMut};
 
 use super::{Malformed, codec, decode_prefix, encode};
-use crate::types::{BucketSet, Evidence, Incarnation, NameHash, ShortDigests, Status};
+use crate::types::{
+    BucketSet, Evidence, Incarnation, NameHash, ProbeNumber, ShortDigests, Status, numbered,
+};
 use crate::{
     Endpoints, KeyId, KeyReport, MAX_RECORD_BYTES, MemberState, NodeName, RequestId, Session,
-    StretchedCookie, VersionRange, numbered,
+    StretchedCookie, VersionRange,
 };
 
 /// The sender of a datagram. Its session is in the envelope.
@@ -202,9 +205,6 @@ impl Update {
         self.state <= 5 && self.endpoints.are_usable()
     }
 }
-
-/// Ties an Ack to its Ping.
-pub(crate) type ProbeNumber = u8;
 
 /// A member that a message names. If the receiver does not know it, it drops the message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, BorrowDecode)]

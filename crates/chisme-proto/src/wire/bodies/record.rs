@@ -1,15 +1,11 @@
-//! The record of a member: its tags and services, as the owner published them, and the pieces in which they
-//! travel. `records` spreads it.
+//! The body of a Record datagram: offers, fragments and requests for tags and services.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::Arc;
 
 use bincode::{BorrowDecode, Encode};
 
 use crate::types::NameHash;
-use crate::wire::{Malformed, decode_record, encode};
-use crate::{MAX_RECORD_BYTES, Record, Service, Session};
+use crate::{MAX_RECORD_BYTES, Session};
 
 /// The longest record, or fragment of one, that travels in one piece: with it, the longest sender
 /// and the envelope fill a datagram.
@@ -21,32 +17,6 @@ pub(crate) const FRAGMENT_BYTES: usize = 768;
 pub(crate) struct Stamp {
     pub(crate) session: Session,
     pub(crate) version: u64,
-}
-
-/// A record as its owner published it, and the bytes that are handed on.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Published {
-    pub(crate) stamp: Stamp,
-    pub(crate) record: Arc<Record>,
-    pub(crate) encoded: Box<[u8]>,
-}
-
-impl Published {
-    /// Reads the bytes of a record, and checks its limits.
-    pub(crate) fn read(stamp: Stamp, bytes: Vec<u8>) -> Result<Arc<Self>, Malformed> {
-        let record = Arc::new(record_from_bytes(&bytes)?);
-        Ok(Arc::new(Self { stamp, record, encoded: bytes.into() }))
-    }
-
-    /// Returns the length of the encoded record, in bytes.
-    pub(crate) fn len(&self) -> u16 {
-        u16::try_from(self.encoded.len()).expect("a record has at most 16 KiB")
-    }
-
-    /// Returns a fragment of the encoded record; none behind its end.
-    pub(crate) fn fragment(&self, index: u8) -> Option<&[u8]> {
-        fragment_range(self.len(), index).map(|range| &self.encoded[range])
-    }
 }
 
 /// Returns which bytes of a record of `len` bytes are in fragment `index`; none behind its end.
@@ -119,34 +89,4 @@ impl RecordBody {
         self.offers.iter().all(|row| usize::from(row.len) <= MAX_RECORD_BYTES)
             && self.parts.iter().all(RecordPart::is_sound)
     }
-}
-
-/// A record as its bytes have it.
-#[derive(Encode, BorrowDecode)]
-#[bincode(crate = "crate::wire::codec")]
-struct Content {
-    tags: BTreeMap<String, String>,
-    services: Vec<Service>,
-}
-
-/// Returns the bytes of a record: its tags, then its services.
-pub(crate) fn record_to_bytes(record: &Record) -> Vec<u8> {
-    let services = record.services.values().cloned().collect();
-    let mut bytes = Vec::new();
-    encode(&Content { tags: record.tags.clone(), services }, &mut bytes);
-    bytes
-}
-
-/// Reads a record, and checks its limits. Skips what a later version may append.
-pub(crate) fn record_from_bytes(bytes: &[u8]) -> Result<Record, Malformed> {
-    let Content { tags, services } = decode_record(bytes)?;
-    let mut record = Record::default().with_tags(tags);
-    for service in services {
-        if record.services.contains_key(&service.name) {
-            return Err(Malformed);
-        }
-        record = record.with_service(service);
-    }
-    record.check().map_err(|_| Malformed)?;
-    Ok(record)
 }

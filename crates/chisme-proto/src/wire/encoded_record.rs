@@ -1,0 +1,93 @@
+//! The encoding of a whole record, and the size limit that depends on it. `bodies::record` carries its fragments.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bincode::{BorrowDecode, Encode};
+
+use super::{Malformed, Stamp, decode_record, encode, fragment_range};
+use crate::{MAX_RECORD_BYTES, Record, RecordEdit, RecordError, Service};
+
+/// A record as its owner published it, and the bytes that are handed on.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Published {
+    pub(crate) stamp: Stamp,
+    pub(crate) record: Arc<Record>,
+    pub(crate) encoded: Box<[u8]>,
+}
+
+impl Published {
+    /// Reads the bytes of a record, and checks its limits.
+    pub(crate) fn read(stamp: Stamp, bytes: Vec<u8>) -> Result<Arc<Self>, Malformed> {
+        let record = Arc::new(record_from_bytes(&bytes)?);
+        Ok(Arc::new(Self { stamp, record, encoded: bytes.into() }))
+    }
+
+    /// Returns the length of the encoded record, in bytes.
+    pub(crate) fn len(&self) -> u16 {
+        u16::try_from(self.encoded.len()).expect("a record has at most 16 KiB")
+    }
+
+    /// Returns a fragment of the encoded record; none behind its end.
+    pub(crate) fn fragment(&self, index: u8) -> Option<&[u8]> {
+        fragment_range(self.len(), index).map(|range| &self.encoded[range])
+    }
+}
+
+impl Record {
+    /// Returns the length of the encoded record, in bytes. The limit is [`MAX_RECORD_BYTES`].
+    pub fn encoded_len(&self) -> usize {
+        record_to_bytes(self).len()
+    }
+
+    /// Checks every name, key and value, and the length of the whole.
+    ///
+    /// # Errors
+    /// [`RecordError`] quotes what is wrong, and names the limit.
+    pub fn check(&self) -> Result<(), RecordError> {
+        self.check_fields()?;
+        let bytes = self.encoded_len();
+        if bytes > MAX_RECORD_BYTES { Err(RecordError::TooLarge { bytes }) } else { Ok(()) }
+    }
+
+    /// Returns the record after a change.
+    ///
+    /// # Errors
+    /// [`RecordError`] if the change asks for what is not there, or its result breaks a limit.
+    pub fn edited(&self, edit: RecordEdit) -> Result<Self, RecordError> {
+        let mut record = self.clone();
+        record.edit(edit)?;
+        record.check()?;
+        Ok(record)
+    }
+}
+
+/// A record as its bytes have it.
+#[derive(Encode, BorrowDecode)]
+#[bincode(crate = "crate::wire::codec")]
+struct Content {
+    tags: BTreeMap<String, String>,
+    services: Vec<Service>,
+}
+
+/// Returns the bytes of a record: its tags, then its services.
+pub(crate) fn record_to_bytes(record: &Record) -> Vec<u8> {
+    let services = record.services.values().cloned().collect();
+    let mut bytes = Vec::new();
+    encode(&Content { tags: record.tags.clone(), services }, &mut bytes);
+    bytes
+}
+
+/// Reads a record, and checks its limits. Skips what a later version may append.
+pub(crate) fn record_from_bytes(bytes: &[u8]) -> Result<Record, Malformed> {
+    let Content { tags, services } = decode_record(bytes)?;
+    let mut record = Record::default().with_tags(tags);
+    for service in services {
+        if record.services.contains_key(&service.name) {
+            return Err(Malformed);
+        }
+        record = record.with_service(service);
+    }
+    record.check().map_err(|_| Malformed)?;
+    Ok(record)
+}
