@@ -55,7 +55,7 @@ fn node_target_reaches_every_kind_command_and_input() {
     for command in variants(commands, "pub enum Command {") {
         assert!(reach.commands.contains(command), "add Command::{command} to `Wish`");
     }
-    let inputs = include_str!("../../../crates/chisme-proto/src/io/mod.rs");
+    let inputs = include_str!("../../../crates/chisme-proto/src/io/input.rs");
     for input in variants(inputs, "pub enum Input<'a> {") {
         assert!(reach.inputs.contains(input), "add Input::{input} to `Step`");
     }

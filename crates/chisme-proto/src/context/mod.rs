@@ -4,6 +4,7 @@
 //! result, the method returns it, and `Node` goes on from there. What several components ask for is an [`Action`]. `Node`
 //! carries the actions out in their order after the component has returned. Until then, `members` and `me` stay as they were.
 
+mod action;
 mod timers;
 
 use std::net::SocketAddr;
@@ -13,12 +14,11 @@ use rand::RngExt;
 use rand::rngs::ChaCha8Rng;
 
 use crate::membership::{Entry, Me, Members, Peer};
-use crate::types::{Digest, Digests, Id, ProbeNumber, Status, is_allowed};
+use crate::types::{Digest, Digests, Id, ProbeNumber, is_allowed};
 use crate::wire::{Body, Proof};
-use crate::{
-    Config, Counters, Endpoints, Event, Instant, LifelineId, Output, Question, Session, StopReason,
-};
+use crate::{Config, Counters, Endpoints, Event, Instant, Output, Session};
 
+pub(crate) use action::{Action, Carrier};
 pub(crate) use timers::{LONG_STOP, Timer, Timers};
 
 /// A process that has echoed a challenge, and wants to be a member.
@@ -26,41 +26,6 @@ pub(crate) use timers::{LONG_STOP, Timer, Timers};
 pub(crate) struct Newcomer {
     pub(crate) peer: Peer,
     pub(crate) proof: Proof,
-}
-
-/// An action that several components ask for.
-#[derive(Debug)]
-pub(crate) enum Action {
-    /// Send a body to a process.
-    Send { to: SocketAddr, session: Session, body: Body<'static>, by: Carrier },
-    /// Send a body to a member on its path. If the path is unknown, the datagram waits for it. The question names the
-    /// datagram, if the host of the member may refuse it.
-    SendTo { to: Id, body: Body<'static>, question: Option<Question> },
-    /// Change the status of a member, and spread the change.
-    Apply(Id, Status),
-    /// Tell a member that it is down here, or has left, within a limit for each member. It refutes that.
-    TellDown(Id),
-    /// Tell a process that its session is not the newest of its name.
-    TellOutdated(Box<Peer>),
-    /// Ask a member at all its addresses, because it does not answer on its path or has none yet.
-    FindPath(Id),
-    /// Dial addresses to compare views. With a member, its limit for unrequested datagrams applies.
-    Dial { addrs: Vec<SocketAddr>, member: Option<Id> },
-    /// Stop the node.
-    Stop(StopReason),
-    /// Hand something to the driver.
-    Output(Output),
-}
-
-/// The way on which a body travels to a process.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Carrier {
-    /// A datagram from the socket of this node.
-    Datagram,
-    /// A datagram from a new socket. Behind a virtual address, it may lead to another host.
-    NewSocket,
-    /// A new TCP connection, which stays open as a lifeline.
-    Lifeline(LifelineId),
 }
 
 /// Whether this node tells others of a change.

@@ -1,4 +1,4 @@
-//! What the answers to requests consist of.
+//! The reports that answer commands: the result of each contact, refusals, and the keys of members.
 
 use std::fmt;
 use std::net::SocketAddr;

@@ -6,7 +6,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::{Join, Why};
+use super::Join;
+use super::dial::Why;
 use crate::context::{Context, Timer};
 use crate::limit::Rate;
 use crate::membership::{Entry, Peer};

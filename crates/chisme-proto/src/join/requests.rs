@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use rand::RngExt;
 
-use super::{Attempt, Join, Why};
+use super::Join;
+use super::dial::{Attempt, Why};
 use crate::context::{Context, Timer};
 use crate::membership::Peer;
 use crate::types::{Id, NameHash, canonical, is_usable};

@@ -1,13 +1,14 @@
 //! This node itself: what all components may read of it. Only `Node` changes it.
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use super::Entry;
+use super::clock::Clock;
+use super::local_health::Hearing;
 use crate::types::{Incarnation, NameHash, Status, is_usable};
 use crate::wire::envelope::{MAX_BODY, MAX_DATAGRAM};
 use crate::wire::{PeerRef, SECTION_HEADER_LEN, Sender, Update};
-use crate::{Detector, Endpoints, Identity, Instant, MemberState, NodeName, Session};
+use crate::{Endpoints, Identity, Instant, MemberState, NodeName, Session};
 
 /// The data of this node that all components may read.
 #[derive(Debug)]
@@ -41,7 +42,6 @@ const SHORTER: [usize; 2] = [1_000, 750];
 impl Me {
     pub(crate) fn new(identity: Identity, now: Instant) -> Self {
         let Identity { name, session, endpoints } = identity;
-        let millis = session.unix_millis();
         Self {
             hash: NameHash::of(&name),
             name,
@@ -54,8 +54,8 @@ impl Me {
             started: now,
             record_version: 0,
             record_len: 0,
-            clock: Clock { started: millis, unix_millis: millis, set_at: now },
-            hearing: Hearing { last: now, from: None, since: now, started: now },
+            clock: Clock::new(session.unix_millis(), now),
+            hearing: Hearing::new(now),
             longest: MAX_DATAGRAM,
             long_heard: now,
         }
@@ -138,77 +138,4 @@ impl Me {
             Some(guessed) => guessed.ip().is_loopback() != is_loopback,
         }
     }
-}
-
-/// A session this far ahead comes from a broken clock.
-const TEN_YEARS_MILLIS: u64 = 10 * 365 * 24 * 3600 * 1000;
-/// The first of January 2025. An earlier clock was never set.
-const YEAR_2025_MILLIS: u64 = 1_735_689_600_000;
-
-/// The time of day.
-#[derive(Debug)]
-pub(crate) struct Clock {
-    /// The time of day when this node started, by the clock of that time, in Unix milliseconds.
-    pub(crate) started: u64,
-    unix_millis: u64,
-    set_at: Instant,
-}
-
-impl Clock {
-    /// Sets the time of day: the clock was changed, or the machine was suspended.
-    pub(crate) const fn set(&mut self, unix_millis: u64, now: Instant) {
-        self.unix_millis = unix_millis;
-        self.set_at = now;
-    }
-
-    pub(crate) fn unix_millis(&self, now: Instant) -> u64 {
-        let passed = u64::try_from((now - self.set_at).as_millis()).unwrap_or(u64::MAX);
-        self.unix_millis.saturating_add(passed)
-    }
-
-    /// Returns whether a session is more than ten years ahead of this node's clock. If all clocks were wrong at the
-    /// start and are corrected later, the members must not lose each other.
-    pub(crate) fn is_too_far(&self, session: Session, now: Instant) -> bool {
-        let today = self.unix_millis(now).max(self.started);
-        session.unix_millis() > today.max(YEAR_2025_MILLIS).saturating_add(TEN_YEARS_MILLIS)
-    }
-}
-
-/// How well this node hears. While it hears nobody, it may be the one that is cut off.
-#[derive(Debug)]
-pub(crate) struct Hearing {
-    pub(crate) last: Instant,
-    /// The member that this node heard last.
-    pub(crate) from: Option<NameHash>,
-    /// Since when it has received datagrams without a long silence.
-    pub(crate) since: Instant,
-    started: Instant,
-}
-
-impl Hearing {
-    /// A valid datagram has arrived. Returns whether that ended a long silence.
-    pub(crate) fn heard(&mut self, from: NameHash, settings: &Detector, now: Instant) -> bool {
-        let ends_silence = self.is_silent(settings, now);
-        if ends_silence {
-            self.since = now;
-        }
-        self.last = now;
-        self.from = Some(from);
-        ends_silence
-    }
-
-    /// Returns whether this node has received nothing for a long time.
-    pub(crate) fn is_silent(&self, settings: &Detector, now: Instant) -> bool {
-        now.saturating_since(self.last) >= long_silence(settings)
-    }
-
-    /// Returns whether datagrams may have waited for this node to read them, so that they are outdated.
-    pub(crate) fn is_catching_up(&self, settings: &Detector, now: Instant) -> bool {
-        self.since > self.started && now.saturating_since(self.since) < settings.probe_period
-    }
-}
-
-/// Returns how long a node must have heard nothing until it may be the one that is cut off.
-pub(crate) fn long_silence(settings: &Detector) -> Duration {
-    settings.probe_period * 5 / 2
 }

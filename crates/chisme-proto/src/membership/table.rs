@@ -18,22 +18,11 @@ use crate::types::{BucketSet, Digests, Id, Index, NameHash, Status};
 use crate::wire::{PeerRef, Published, Update};
 use crate::{Endpoints, Event, Instant, MemberState, NodeName, Session};
 
-/// A node that sees so few others up forwards to all of them.
-const FORWARD_TO_ALL: usize = 7;
-
-/// The limits of members to which a node forwards what is new. There are six on average. If a node had a single one,
-/// its own news could get lost with one datagram.
-const MIN_NEIGHBOURS: usize = 4;
-const MAX_NEIGHBOURS: usize = 32;
-
 /// How often a random member is drawn until its path is known.
 const TRIES: usize = 4;
 
 /// How many places are drawn before all members are searched.
 const PLACES_DRAWN: usize = 32;
-
-/// The limit of tombstones in a small cluster.
-const MIN_TOMBSTONES: usize = 256;
 
 /// A change of the status of a member.
 #[derive(Debug)]
@@ -65,9 +54,9 @@ pub(crate) struct Members {
     /// The digests of all that are up.
     digests: Digests,
     /// The members that are down or have left, each with the value that `burials` had then.
-    tombstones: BTreeMap<Index, u64>,
+    pub(super) tombstones: BTreeMap<Index, u64>,
     /// How often a member was found down or left.
-    burials: u64,
+    pub(super) burials: u64,
     pub(crate) churn: Churn,
 }
 
@@ -84,11 +73,6 @@ impl Members {
     /// Returns the number of members up that have answered this node.
     pub(crate) const fn answered(&self) -> usize {
         self.answered
-    }
-
-    /// Returns the number of tombstones: members that are only remembered.
-    pub(crate) fn tombstones(&self) -> usize {
-        self.len() - self.up()
     }
 
     /// Returns the number of members in any state.
@@ -180,11 +164,6 @@ impl Members {
         self.order.iter().filter_map(|index| self.at(index))
     }
 
-    /// Returns the members that are down or have left, without reading the others.
-    pub(crate) fn gone(&self) -> impl Iterator<Item = &Entry> {
-        self.tombstones.keys().filter_map(|index| self.at(*index))
-    }
-
     /// Returns the members in these buckets with `above` < name hash <= `up_to`, by name hash.
     pub(crate) fn within(
         &self,
@@ -245,38 +224,6 @@ impl Members {
             }
         }
         self.random(rng, Entry::is_up)
-    }
-
-    /// Returns the members to which the node `own` forwards what is new.
-    ///
-    /// Name hashes form a ring, and each node owns the part between the member before it and itself. The node stretches
-    /// its part by four, and forwards to all who own some of that. So four points, a quarter of the ring apart, lead to
-    /// every member, and all are reached in log4(n) steps (a continuous de Bruijn graph). In a small cluster one node
-    /// may own several of these points. There it forwards to all.
-    pub(crate) fn neighbours(&self, own: NameHash) -> Vec<Id> {
-        self.neighbours_at_least(MIN_NEIGHBOURS, own)
-    }
-
-    /// Like [`neighbours`](Self::neighbours). If the part of the ring has fewer owners than `fewest`, the next members are added.
-    pub(crate) fn neighbours_at_least(&self, fewest: usize, own: NameHash) -> Vec<Id> {
-        let Some(before) = self.up_after(own).next_back() else { return Vec::new() };
-        let (from, mut length) = before.hash().stretched_to(own);
-        if self.up() <= FORWARD_TO_ALL {
-            length = u128::MAX;
-        }
-        let mut neighbours = Vec::new();
-        for entry in self.up_after(from) {
-            neighbours.push(entry.id());
-            // The member above the end of the part owns its end.
-            let owns_end = entry.hash().distance_from(from) > length;
-            if owns_end && neighbours.len() >= fewest {
-                break;
-            }
-            if neighbours.len() == MAX_NEIGHBOURS {
-                break;
-            }
-        }
-        neighbours
     }
 
     /// Makes a place for a name that has none. Nothing is known of the member until an update is applied.
@@ -444,24 +391,6 @@ impl Members {
         self.entries[index.place()] = None;
         self.tombstones.remove(&index);
         self.free.push(index.next());
-    }
-
-    /// Returns the limit of tombstones.
-    pub(crate) fn max_tombstones(&self) -> usize {
-        MIN_TOMBSTONES.max(self.up() + 1)
-    }
-
-    /// Returns the tombstone to forget first: the oldest of a member that left, else the oldest of all.
-    /// Members that are down come last because the node still tries to reach them. The newest tombstone stays: a
-    /// datagram of that member may still be handled.
-    pub(crate) fn tombstone_to_forget(&self) -> Option<Id> {
-        let first = self.gone().min_by_key(|entry| {
-            let burial = self.tombstones[&entry.index];
-            let is_newest = burial == self.burials;
-            let has_left = entry.state() == MemberState::Left;
-            (is_newest, !has_left, burial)
-        });
-        first.map(Entry::id)
     }
 
     /// A member has another record. Returns what users are told of it.

@@ -66,6 +66,15 @@ impl Node {
         }
     }
 
+    /// If `sync` has found that other lengths of datagrams arrive than before, foca writes packets of that length.
+    pub(super) fn follow_longest(&mut self) {
+        let longest = self.components.sync.longest;
+        if longest != self.me.longest {
+            self.me.longest = longest;
+            self.run(|components, cx| components.swim.restart(cx));
+        }
+    }
+
     /// Starts a probe. If the path of the member is unknown, the Echos that search it are the probe.
     pub(super) fn send_first_ping(&mut self, ping: &FirstPing) {
         let to = ping.to;

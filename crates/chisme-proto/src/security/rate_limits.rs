@@ -12,8 +12,11 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use super::Transport;
+use crate::context::Context;
 use crate::crypto::TAG_LEN;
 use crate::limit::{Budget, Rate};
+use crate::membership::Peer;
 use crate::wire::Hello;
 use crate::{Instant, Usage};
 
@@ -123,6 +126,33 @@ impl RecentTags {
 
     fn usage(&self, what: &'static str) -> Usage {
         Usage::new(what, self.young.len() + self.old.len(), 2 * Self::MAX)
+    }
+}
+
+impl Transport {
+    /// Returns whether this node may answer a Hello.
+    pub(crate) fn may_answer_hello(
+        &mut self,
+        peer: &Peer,
+        hello: &Hello,
+        cx: &mut Context<'_>,
+    ) -> bool {
+        let class = class_of(hello, cx.me.clock.unix_millis(cx.now));
+        self.may_answer(class, peer.from, cx)
+    }
+
+    /// Returns whether one more answer may go to `to`, and counts it if not.
+    pub(super) fn may_answer(
+        &mut self,
+        class: AnswerClass,
+        to: SocketAddr,
+        cx: &mut Context<'_>,
+    ) -> bool {
+        let may = self.answers.may_answer(class, to, cx.now);
+        if !may {
+            cx.counters.answers_limited += 1;
+        }
+        may
     }
 }
 

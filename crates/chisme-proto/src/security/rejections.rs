@@ -3,7 +3,9 @@
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use crate::{Instant, MAX_REJECTION_SOURCES, Rejection, Usage};
+use super::Transport;
+use crate::context::Context;
+use crate::{Event, Instant, MAX_REJECTION_SOURCES, Rejection, Usage};
 
 /// Counts rejected datagrams by source, so that an operator hears of them at a bounded rate.
 #[derive(Debug)]
@@ -51,5 +53,15 @@ impl Rejections {
         }
         self.sources.push((from.ip(), now, 0));
         Some(1)
+    }
+}
+
+impl Transport {
+    /// Counts a rejected datagram, and reports its source at a bounded rate.
+    pub(crate) fn reject(&mut self, from: SocketAddr, reason: Rejection, cx: &mut Context<'_>) {
+        cx.counters.reject(reason);
+        if let Some(count) = self.rejections.note(from, reason, cx.now) {
+            cx.event(Event::Rejected { from, reason, count });
+        }
     }
 }

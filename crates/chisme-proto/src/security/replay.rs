@@ -1,17 +1,98 @@
-//! Replay windows: which datagrams of a sender have been seen (after RFC 4303, §3.4.3).
+//! Replay protection: rejects a datagram that was seen before, by a sliding window of sequence numbers (RFC 4303, §3.4.3).
 //!
-//! One window per name and session, opened at first contact, for the present session of a name and
-//! the one that it replaces. Nothing here knows keys or sockets.
+//! There is one window per name and session, opened at first contact, for the present session of a name and the one that it
+//! replaces. A Hello names no receiver, so it is recognised by its tag instead: `rate_limits` remembers those.
 
 use std::collections::VecDeque;
 
+use super::Transport;
+use super::inbound::Datagram;
 use super::name_map::ByName;
+use super::rate_limits::{AnswerClass, class_of};
+use crate::context::{Action, Context};
 use crate::types::NameHash;
+use crate::wire::Body;
 use crate::wire::envelope::Sequence;
-use crate::{Session, Usage};
+use crate::{Rejection, Session, Usage};
 
 /// The fewest names that have room, however small the cluster.
 const MIN_NAMES: usize = 1_024;
+
+impl Transport {
+    /// Checks a Hello against recent ones, and everything else against the window of its sender. `is_proved`
+    /// says that the datagram echoes a nonce or a challenge of this node, so it cannot be a replay. If there is
+    /// no room for another window, those go whose names are not wanted.
+    pub(crate) fn check_replay(
+        &mut self,
+        datagram: &Datagram<'_>,
+        is_proved: bool,
+        is_wanted: impl Fn(NameHash) -> bool,
+        cx: &mut Context<'_>,
+    ) -> Result<(), Rejection> {
+        let Datagram { peer, sequence, .. } = datagram;
+        if let Body::Hello(hello) = &datagram.body {
+            let class = class_of(hello, cx.me.clock.unix_millis(cx.now));
+            return self.check_tag(class, datagram, cx);
+        }
+        if peer.hash == cx.me.hash && peer.session == cx.me.session {
+            return Ok(());
+        }
+        if cx.is_too_far(peer.session) {
+            // A window would keep the name locked after its owner has corrected its clock. The tag shows replays.
+            if !is_proved {
+                return Err(Rejection::Replayed);
+            }
+            return self.check_tag(AnswerClass::Outdated, datagram, cx);
+        }
+        self.windows.set_live(cx.members.up() + 1);
+        let mut verdict = self.windows.accept(peer.hash, peer.session, *sequence, is_proved);
+        if verdict == Verdict::OverLimit {
+            // Nodes that were refused must not keep newcomers out.
+            self.windows.keep_only(|name| is_wanted(name) || cx.members.find(name).is_some());
+            verdict = self.windows.accept(peer.hash, peer.session, *sequence, is_proved);
+        }
+        match verdict {
+            Verdict::Fresh => return Ok(()),
+            Verdict::OverLimit => return Err(Rejection::OverLimit),
+            Verdict::Replayed => {}
+            // A faulty member may have forged a sequence number in the name of this one. Then this node rejects
+            // everything that the member itself sends. Its answer to a Hello moves the window back.
+            Verdict::TooOld | Verdict::TooFar => {
+                if is_proved && matches!(datagram.body, Body::HelloAck(_)) {
+                    self.windows.confirm(peer.hash, peer.session, *sequence);
+                    return Ok(());
+                }
+                if let Some(entry) = cx.sender(peer) {
+                    let addrs = cx.where_to_dial(entry);
+                    cx.act(Action::Dial { addrs, member: Some(entry.id()) });
+                }
+            }
+            Verdict::OlderSession => {
+                self.tell_outdated(peer, cx);
+                // The node has forgotten this member, and heard of it again from others. What it sends may be a
+                // replay until it has answered.
+                if cx.sender(peer).is_some() {
+                    cx.dial_back(peer);
+                }
+            }
+        }
+        Err(Rejection::Replayed)
+    }
+
+    /// Rejects a datagram if another one with the same tag came before.
+    fn check_tag(
+        &mut self,
+        class: AnswerClass,
+        datagram: &Datagram<'_>,
+        cx: &Context<'_>,
+    ) -> Result<(), Rejection> {
+        if self.answers.is_first(class, datagram.tag, cx.now) {
+            Ok(())
+        } else {
+            Err(Rejection::Replayed)
+        }
+    }
+}
 
 /// The result of checking a datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

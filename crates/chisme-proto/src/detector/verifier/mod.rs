@@ -41,13 +41,13 @@ use std::time::Duration;
 
 use crate::context::{Action, Context, FirstPing, Timer};
 use crate::limit::OncePer;
-use crate::membership::StatusChange;
+use crate::membership::{Lateness, StatusChange};
 use crate::types::{Id, Incarnation, Index, NameHash, ProbeNumber, Status};
 use crate::{Detector as Settings, Instant, MemberState, Usage};
 use crashes::{DOUBTED, QUICK_PAUSE, QUICK_PINGS, RefusedPings};
 use host_probe::{Kernels, contradicts_busy};
 use relays::Relays;
-use rtt::{Lateness, PerMember, RoundTrips};
+use rtt::{PerMember, RoundTrips};
 use suspicion::Suspicion;
 use unverified::Invented;
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::Session;
 use crate::types::{Id, Index};
-use crate::{Instant, Session};
 
 /// No retransmission comes sooner than this: schedulers are not more exact.
 const SHORTEST: Duration = Duration::from_millis(30);
@@ -60,35 +60,6 @@ impl RoundTrips {
 fn smooth(known: Duration, sample: Duration) -> Duration {
     const HALF: Duration = Duration::from_nanos(4);
     (known * 7 + sample + HALF) / 8
-}
-
-/// The delays of the last three answers, in time or not. If two of them were late, this node probably reads late
-/// itself.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Lateness {
-    last: [Duration; 3],
-    measured_at: Instant,
-}
-
-impl Lateness {
-    /// From the first copy of a probe to its first answer.
-    pub(crate) fn measured(&mut self, round_trip: Duration, now: Instant) {
-        self.last = [self.last[1], self.last[2], round_trip];
-        self.measured_at = now;
-    }
-
-    pub(crate) fn usual(&self) -> Duration {
-        let mut last = self.last;
-        last.sort_unstable();
-        last[1]
-    }
-
-    /// Returns how late an answer to a question may come that was sent at `since`. A single late answer counts if it came after
-    /// that: perhaps this node has just begun to read late.
-    pub(crate) fn of_question(&self, since: Instant) -> Duration {
-        let usual = self.usual();
-        if self.measured_at < since { usual } else { usual.max(self.last[2]) }
-    }
 }
 
 /// The round trip to each member that was measured, smoothed as [`RoundTrips`] are.
@@ -147,15 +118,6 @@ mod tests {
         assert!(members.of(&id(2, 7)).is_some_and(|rtt| ms(39) < rtt && rtt <= ms(40)));
         members.measured(&id(2, 8), ms(3));
         assert_eq!((members.of(&id(2, 8)), members.of(&id(2, 7))), (Some(ms(3)), None));
-    }
-
-    #[test]
-    fn two_of_three_late_answers_indicate_lateness() {
-        let mut lateness = Lateness::default();
-        for (round_trip, usual) in [(1, 0), (900, 1), (2, 2), (700, 700), (800, 700), (1, 700)] {
-            lateness.measured(ms(round_trip), Instant::default());
-            assert_eq!(lateness.usual(), ms(usual), "after {round_trip}");
-        }
     }
 
     #[test]

@@ -10,10 +10,11 @@ use proptest::prelude::{Strategy, any, prop_oneof, proptest};
 use proptest::sample::Index;
 
 use crate::types::NameHash;
+use crate::wire::codec::Encode;
 use crate::wire::envelope::{HEADER_LEN, MAX_BODY};
 use crate::wire::{
-    Body, Challenge, EchoReply, Encode, Hello, HelloAck, Introduction, KeyOrder, KeysBody, Kind,
-    Message, MessageBody, Nonce, Notice, Origin, Packet, Proof, RecordBody, RecordKey, RecordPart,
+    Body, Challenge, EchoReply, Hello, HelloAck, Introduction, KeyOrder, KeysBody, Kind, Message,
+    MessageBody, Nonce, Notice, Origin, Packet, Proof, RecordBody, RecordKey, RecordPart,
     RecordQuestion, RecordRow, RefusalBody, SHORTEST_UPDATE, Sender, Sent, Stamp, StreamPage,
     StreamRow, Token, Update, Welcome, decode_all, encode, pad_to, parse,
 };

@@ -1,0 +1,157 @@
+//! What a node asks its driver to do, and its answers to commands.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use super::{ContactReport, Event, MemberKeys};
+use crate::types::{Index, ProbeNumber, numbered};
+use crate::{Instant, KeyId, PublishError, Received, RecordError, RequestId, StretchedCookie};
+
+/// Names a datagram that the host of its receiver may refuse. Only the node knows what is in it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Question {
+    pub(crate) index: Index,
+    pub(crate) number: ProbeNumber,
+}
+
+/// Names a TCP connection that this node keeps to a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct LifelineId(pub u64);
+
+/// An output of a node: something that the driver has to do.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Output {
+    /// Send a datagram.
+    Transmit {
+        /// The receiver.
+        to: SocketAddr,
+        /// The payload, at most [`MAX_DATAGRAM`](crate::MAX_DATAGRAM) bytes.
+        bytes: Vec<u8>,
+        /// If it is set, send the datagram from a socket of its own that is connected to the receiver, and hand in
+        /// [`Input::Refused`](crate::Input::Refused) if the kernel reports "connection refused". A driver that cannot do that may send it
+        /// like any other: then the node finds crashes later.
+        question: Option<Question>,
+    },
+    /// Send a datagram from a new socket, and hand in what comes back to it within a second as a datagram from `to`.
+    /// Behind a virtual address, the next flow may lead to another host. A driver that cannot do that drops it.
+    AskAnew {
+        /// The receiver.
+        to: SocketAddr,
+        /// The payload, at most [`MAX_DATAGRAM`](crate::MAX_DATAGRAM) bytes.
+        bytes: Vec<u8>,
+    },
+    /// Ask the kernel of a member's host: send an empty datagram to [`KERNEL_PORT`](crate::KERNEL_PORT) there, and hand in
+    /// [`Input::KernelAnswered`](crate::Input::KernelAnswered) if this host itself says "port unreachable" within a second. The word of a router does not
+    /// count, nor does an open connection: both may answer for a dead host. A driver that cannot tell them apart does nothing.
+    AskKernel {
+        /// The address of the member.
+        member: SocketAddr,
+        /// Returned with the answer.
+        question: Question,
+    },
+    /// Open a TCP connection, send `bytes`, and keep it open without further traffic. When it ends, hand in
+    /// [`Input::LifelineEnded`](crate::Input::LifelineEnded).
+    OpenLifeline {
+        /// The number to hand in when it ends.
+        lifeline: LifelineId,
+        /// The address of the member.
+        to: SocketAddr,
+        /// The first and only bytes, with their length before them as two bytes, big endian. The member gives them
+        /// to [`Node::accept_lifeline`](crate::Node::accept_lifeline).
+        bytes: Vec<u8>,
+    },
+    /// Close this connection, or stop opening it.
+    CloseLifeline(LifelineId),
+    /// Something that an embedder may want to know.
+    Event(Event),
+    /// A node has answered at this address, which was a seed or was asked for by [`Command::Connect`](crate::Command::Connect). It may
+    /// still refuse this node.
+    Answered {
+        /// The address that was dialled.
+        addr: SocketAddr,
+        /// Whether it leads back to this node itself.
+        is_own: bool,
+    },
+    /// Look the seeds up and answer with [`Input::SeedsResolved`](crate::Input::SeedsResolved), however the look-up ends.
+    ResolveSeeds,
+    /// The answer to [`Command::Connect`](crate::Command::Connect).
+    Connected {
+        /// The number of the request.
+        request: RequestId,
+        /// One report for each contact, in the order given. Reports about siblings that were found follow. Once the
+        /// node that was looked for by name is found, contacts that have not answered have none.
+        report: Vec<ContactReport>,
+    },
+    /// The answer to [`Command::Ping`](crate::Command::Ping).
+    Ponged {
+        /// The number of the request.
+        request: RequestId,
+        /// The round trip, or none if the member is unknown, or has not answered three tries within 1 s.
+        rtt: Option<Duration>,
+    },
+    /// The answer to [`Command::EditRecord`](crate::Command::EditRecord). Others hear of the change within a second.
+    RecordEdited {
+        /// The number of the request.
+        request: RequestId,
+        /// The reason if the record has not changed.
+        result: Result<(), RecordError>,
+    },
+    /// A message for the readers on this node, or the news that messages are missing. This node's own messages are among
+    /// them.
+    Received(Received),
+    /// The answer to [`Command::Publish`](crate::Command::Publish). It comes when two members have the message, or one after a second.
+    Published {
+        /// The number of the request.
+        request: RequestId,
+        /// The reason if the message was not sent, or if too few members have it after 5 s.
+        result: Result<(), PublishError>,
+    },
+    /// The answer to [`Command::ChangeKeys`](crate::Command::ChangeKeys).
+    KeysChanged {
+        /// The number of the request.
+        request: RequestId,
+        /// One report for each member that is up, by name, this node included. Empty if this node does not accept the key,
+        /// if members change to another key now, or if too many changes wait for reports.
+        members: Vec<MemberKeys>,
+    },
+    /// A member has made this node seal with the key of another cookie. Save it for the next start, and then hand in
+    /// [`Command::SetSaved`](crate::Command::SetSaved).
+    NewCookie {
+        /// The key.
+        key: KeyId,
+        /// The cookie.
+        cookie: StretchedCookie,
+    },
+    /// How many members answer this node. Comes several times a second after [`Command::FollowContacts`](crate::Command::FollowContacts).
+    Contacts(Answering),
+    /// The node has stopped. It sends nothing more, and ignores all inputs.
+    Stopped(StopReason),
+}
+
+numbered! {
+    /// Why a node stopped by itself.
+    #[non_exhaustive]
+    pub enum StopReason {
+        /// It was asked to leave.
+        Left = 0 "left",
+        /// Another live node holds its name with a newer session, and has answered for ten seconds.
+        NameConflict = 1 "name_conflict",
+    }
+}
+
+/// How many members answer a node without a gap.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Answering {
+    /// Their number, without the node itself.
+    pub members: usize,
+    /// After this moment the number is outdated. Then the process was stopped.
+    pub until: Instant,
+}
+
+impl Answering {
+    /// Returns whether the node and these members are more than half of `n` nodes.
+    pub fn are_majority_of(self, n: usize, now: Instant) -> bool {
+        now <= self.until && (self.members + 1) * 2 > n
+    }
+}

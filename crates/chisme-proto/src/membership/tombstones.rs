@@ -1,0 +1,38 @@
+//! Tombstones: the members that are down or have left, and which of them to forget first.
+
+use super::{Entry, Members};
+use crate::MemberState;
+use crate::types::Id;
+
+/// The limit of tombstones in a small cluster.
+const MIN_TOMBSTONES: usize = 256;
+
+impl Members {
+    /// Returns the number of tombstones: members that are only remembered.
+    pub(crate) fn tombstones(&self) -> usize {
+        self.len() - self.up()
+    }
+
+    /// Returns the members that are down or have left, without reading the others.
+    pub(crate) fn gone(&self) -> impl Iterator<Item = &Entry> {
+        self.tombstones.keys().filter_map(|index| self.at(*index))
+    }
+
+    /// Returns the limit of tombstones.
+    pub(crate) fn max_tombstones(&self) -> usize {
+        MIN_TOMBSTONES.max(self.up() + 1)
+    }
+
+    /// Returns the tombstone to forget first: the oldest of a member that left, else the oldest of all.
+    /// Members that are down come last because the node still tries to reach them. The newest tombstone stays: a
+    /// datagram of that member may still be handled.
+    pub(crate) fn tombstone_to_forget(&self) -> Option<Id> {
+        let first = self.gone().min_by_key(|entry| {
+            let burial = self.tombstones[&entry.index];
+            let is_newest = burial == self.burials;
+            let has_left = entry.state() == MemberState::Left;
+            (is_newest, !has_left, burial)
+        });
+        first.map(Entry::id)
+    }
+}

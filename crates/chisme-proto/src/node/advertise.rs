@@ -1,0 +1,103 @@
+//! The addresses that this node advertises: corrected by what peers observe, and changed when its host moves.
+
+use std::net::{IpAddr, SocketAddr};
+
+use super::Node;
+use crate::types::{LAST_INCARNATION, canonical};
+use crate::{Endpoints, Event, Output};
+
+impl Node {
+    /// A contact sees this node at this address, or has dialled it there. Of guessed endpoints, the first one that a
+    /// peer has seen comes first. It may be that of a NAT or a balancer, so it counts only if this host has it.
+    pub(super) fn observed(&mut self, addr: SocketAddr) {
+        let addr = canonical(addr);
+        self.me.observed = Some(addr);
+        if !self.config.endpoint_is_guess {
+            if self.me.endpoints.of_family(addr) == Some(addr) {
+                self.me.is_reached = true;
+            }
+            return;
+        }
+        if self.me.endpoints.contains(addr) {
+            self.me.is_reached = true;
+        }
+        let is_on_host = self.config.addresses.contains(&addr.ip());
+        let may_be_on_host = is_on_host || self.config.addresses.is_empty();
+        if may_be_on_host && self.me.is_better(addr) {
+            self.me.endpoints.set(addr);
+            if !addr.ip().is_loopback() {
+                self.me.endpoints.drop_loopback();
+            }
+            return;
+        }
+        let is_first = self.me.witnessed.of_family(addr).is_none();
+        if is_first && (is_on_host || self.me.endpoints.contains(addr)) {
+            self.me.witnessed.set(addr);
+            self.me.endpoints.prefer(addr);
+        }
+    }
+
+    /// This host has other addresses. Others keep the old path until this node answers an Echo at the new one.
+    pub(super) fn move_to(&mut self, mut endpoints: Endpoints, all: Vec<IpAddr>) {
+        if !endpoints.are_usable() {
+            return;
+        }
+        self.config.addresses = all;
+        let mut has_lost_one = false;
+        for first in self.me.endpoints.iter() {
+            if !self.config.addresses.contains(&first.ip()) && !endpoints.contains(first) {
+                has_lost_one = true;
+            }
+        }
+        if self.config.endpoint_is_guess {
+            self.prefer_known(&mut endpoints);
+        }
+        if endpoints == self.me.endpoints {
+            return;
+        }
+        self.me.endpoints = endpoints;
+        if has_lost_one {
+            self.me.witnessed = Endpoints::default();
+        }
+        if self.me.incarnation >= LAST_INCARNATION {
+            self.take_session_above(self.me.session);
+        } else {
+            // As if somebody had suspected this node.
+            self.me.incarnation = self.components.swim.refute(self.me.incarnation);
+            self.announce();
+        }
+        self.output(Output::Event(Event::SelfUpdated(self.local())));
+    }
+
+    /// The address that peers know stays the first as long as this host has it. If it is lost, a new one of the same network
+    /// takes its place.
+    fn prefer_known(&self, endpoints: &mut Endpoints) {
+        for first in self.me.endpoints.iter() {
+            let has_it = self.config.addresses.contains(&first.ip());
+            if has_it || endpoints.contains(first) {
+                endpoints.prefer(first);
+                continue;
+            }
+            let in_network = endpoints.all().find(|addr| are_neighbours(addr.ip(), first.ip()));
+            if let Some(addr) = in_network {
+                endpoints.prefer(addr);
+            }
+        }
+        // Peers have seen this node there, perhaps before an interface was down for a moment.
+        if let Some(observed) = self.me.observed
+            && self.config.addresses.contains(&observed.ip())
+            && endpoints.contains(observed)
+        {
+            endpoints.prefer(observed);
+        }
+    }
+}
+
+/// Returns whether two addresses probably belong to one network. Most networks have at most this size.
+fn are_neighbours(one: IpAddr, other: IpAddr) -> bool {
+    match (one, other) {
+        (IpAddr::V4(one), IpAddr::V4(other)) => one.octets()[..3] == other.octets()[..3],
+        (IpAddr::V6(one), IpAddr::V6(other)) => one.segments()[..4] == other.segments()[..4],
+        _ => false,
+    }
+}

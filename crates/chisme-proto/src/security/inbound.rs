@@ -1,0 +1,151 @@
+//! Opens inbound datagrams: authenticates and parses them, and rejects those that are not for this node.
+//!
+//! PROTOCOL.md has the order of the checks, under "Receiving". The last check is in `replay`.
+
+use std::net::SocketAddr;
+
+use zeroize::Zeroizing;
+
+use super::rate_limits::AnswerClass;
+use super::{ASKING_LEN, Transport};
+use crate::context::Context;
+use crate::crypto::{Key, TAG_LEN};
+use crate::membership::Peer;
+use crate::types::{NameHash, is_usable};
+use crate::wire::envelope::{self, Header, Opened, Sequence};
+use crate::wire::{self, Body, Challenge, Hello, Kind, RefusalBody};
+use crate::{KeyId, Output, Rejection, Session};
+
+/// An authentic datagram for this node.
+#[derive(Debug)]
+pub(crate) struct Datagram<'a> {
+    pub(crate) peer: Peer,
+    pub(crate) body: Body<'a>,
+    /// The digest of what the sender knows.
+    pub(crate) digest: Option<u64>,
+    /// The keys that the sender has revoked.
+    pub(crate) revoked: Vec<KeyId>,
+    /// The key that opened it.
+    pub(crate) key: KeyId,
+    pub(super) sequence: Sequence,
+    pub(super) tag: [u8; TAG_LEN],
+}
+
+impl Transport {
+    /// Opens a datagram, which may need `plain`. Returns none if its kind is unknown.
+    pub(crate) fn open<'a>(
+        &mut self,
+        from: SocketAddr,
+        bytes: &'a [u8],
+        plain: &'a mut Vec<u8>,
+        cx: &mut Context<'_>,
+    ) -> Result<Option<Datagram<'a>>, Rejection> {
+        if !cx.allows(from) {
+            return Err(Rejection::NotAllowed);
+        }
+        let opened = envelope::open(&self.keys, bytes, plain);
+        if opened == Err(Rejection::UnknownKey) {
+            self.tell_revoked(from, bytes, cx);
+        }
+        let Opened { header, body, key, is_encrypted } = opened?;
+        // After authentication, so that only a node with the cookie is reported for this reason.
+        if !is_encrypted && self.keys.requires_encryption() {
+            return Err(Rejection::Unencrypted);
+        }
+        let Some(kind) = Kind::from_u8(header.kind) else {
+            cx.counters.unknown_kinds += 1;
+            return Ok(None);
+        };
+        if !is_for_this_node(&header, kind, cx) {
+            return Err(Rejection::NotForUs);
+        }
+        let speaks = cx.config.versions.min..=cx.config.versions.max;
+        if !kind.is_frozen() && !speaks.contains(&header.version) {
+            return Err(Rejection::WrongVersion);
+        }
+        let mut parsed = wire::parse(kind, body).map_err(|_| Rejection::Malformed)?;
+        if matches!(kind, Kind::Hello | Kind::Proof) && bytes.len() < ASKING_LEN {
+            // The answer could be longer.
+            return Err(Rejection::Malformed);
+        }
+        if kind == Kind::Keys && !is_encrypted {
+            // It may contain the secret of a cookie.
+            return Err(Rejection::Malformed);
+        }
+        if !is_usable(from) || !parsed.sender.endpoints.all().all(is_usable) {
+            return Err(Rejection::Malformed);
+        }
+        // Without an endpoint, the source address counts.
+        parsed.sender.endpoints = cx.restrict(parsed.sender.endpoints);
+        cx.counters.unencrypted += u64::from(!is_encrypted);
+        cx.counters.unknown_sections += u64::from(parsed.unknown_sections);
+        Ok(Some(Datagram {
+            peer: Peer {
+                from,
+                hash: NameHash::of(&parsed.sender.name),
+                session: header.sender,
+                sender: parsed.sender,
+                is_proved: matches!(parsed.body, Body::Proof(_) | Body::Welcome(_)),
+            },
+            body: parsed.body,
+            digest: parsed.digest,
+            revoked: parsed.revoked,
+            key,
+            sequence: header.sequence,
+            tag: tag_of(bytes),
+        }))
+    }
+
+    /// Answers a Hello that was sealed with a revoked key, so that its sender learns why it cannot join.
+    fn tell_revoked(&mut self, to: SocketAddr, bytes: &[u8], cx: &mut Context<'_>) {
+        let Some((key, caller, hello)) = self.open_revoked_hello(bytes) else { return };
+        // Like an old Hello, it may be a replay.
+        if !self.answers.is_first(AnswerClass::Outdated, tag_of(bytes), cx.now) {
+            return;
+        }
+        if !self.may_answer(AnswerClass::Outdated, to, cx) {
+            return;
+        }
+        let body = Body::Refused(RefusalBody {
+            nonce: hello.nonce,
+            challenge: Challenge([0; 16]),
+            code: RefusalBody::REVOKED_KEY,
+            versions: cx.config.versions,
+            addr: None,
+        });
+        let (header, mut bytes) = self.write(caller, &body, None, cx);
+        self.close(&key, &header, &mut bytes, cx);
+        cx.output(Output::Transmit { to, bytes, question: None });
+    }
+
+    /// Returns a Hello that was sealed with a revoked key, with that key and the session of its sender.
+    fn open_revoked_hello(&self, bytes: &[u8]) -> Option<(Key, Session, Hello)> {
+        let key = self.keys.find_revoked(envelope::key_id(bytes).ok()?)?;
+        let mut plain = Zeroizing::new(Vec::new());
+        let opened = envelope::open_with(key, bytes, &mut plain).ok()?;
+        if !opened.is_encrypted && self.keys.requires_encryption() {
+            return None;
+        }
+        if opened.header.kind != Kind::Hello as u8 || bytes.len() < ASKING_LEN {
+            return None;
+        }
+        match wire::parse(Kind::Hello, opened.body).ok()?.body {
+            Body::Hello(hello) => Some((key.clone(), opened.header.sender, hello)),
+            _ => None,
+        }
+    }
+}
+
+/// Returns the tag of an authentic datagram.
+fn tag_of(bytes: &[u8]) -> [u8; TAG_LEN] {
+    *bytes.last_chunk().expect("the envelope has checked the length")
+}
+
+fn is_for_this_node(header: &Header, kind: Kind, cx: &Context<'_>) -> bool {
+    if kind == Kind::Hello {
+        return header.receiver == Session::NONE;
+    }
+    // The node's own Hello comes back when an address leads to the node itself, and so does its answer.
+    let is_from_another = kind == Kind::HelloAck || header.sender != cx.me.session;
+    header.receiver == cx.me.session && is_from_another
+}

@@ -1,0 +1,84 @@
+//! Seals outbound datagrams: numbers, pads, authenticates and encrypts them.
+
+use super::{ASKING_LEN, Transport};
+use crate::Session;
+use crate::context::Context;
+use crate::crypto::Key;
+use crate::wire::envelope::{self, Header};
+use crate::wire::{self, Body, Kind};
+
+impl Transport {
+    /// Seals a body for the process `receiver`.
+    pub(crate) fn seal(
+        &mut self,
+        receiver: Session,
+        body: &Body<'_>,
+        digest: Option<u64>,
+        cx: &mut Context<'_>,
+    ) -> Vec<u8> {
+        let (header, mut datagram) = self.write(receiver, body, digest, cx);
+        self.close(self.keys.primary(), &header, &mut datagram, cx);
+        datagram
+    }
+
+    pub(super) fn write(
+        &mut self,
+        receiver: Session,
+        body: &Body<'_>,
+        digest: Option<u64>,
+        cx: &Context<'_>,
+    ) -> (Header, Vec<u8>) {
+        let kind = body.kind();
+        self.sequence.0 += 1;
+        let header = Header {
+            version: cx.config.versions.min,
+            kind: kind as u8,
+            sender: cx.me.session,
+            receiver,
+            sequence: self.sequence,
+        };
+        let mut datagram = envelope::start();
+        let mut sender = cx.me.as_sender();
+        let all_endpoints = sender.endpoints;
+        sender.endpoints = all_endpoints.firsts();
+        // From others, the receiver knows the further endpoints, or it hears of them in updates.
+        if names_all_endpoints(kind) {
+            sender.endpoints = all_endpoints;
+        }
+        body.append_to(&sender, &mut datagram);
+        if kind == Kind::HelloAck && datagram.len() + envelope::LONGEST_SEAL > ASKING_LEN {
+            // It must not be longer than the Hello.
+            datagram = envelope::start();
+            sender.endpoints = all_endpoints.firsts();
+            body.append_to(&sender, &mut datagram);
+        }
+        if let Some(digest) = digest {
+            wire::attach_digest(digest, &mut datagram);
+            wire::attach_revoked(&self.keys.revoked(), &mut datagram);
+        }
+        if matches!(kind, Kind::Hello | Kind::Proof) {
+            wire::pad_to(ASKING_LEN, &mut datagram);
+        }
+        (header, datagram)
+    }
+
+    /// Authenticates a datagram, and encrypts it if all are encrypted or if it may contain a secret.
+    pub(super) fn close(
+        &self,
+        key: &Key,
+        header: &Header,
+        datagram: &mut Vec<u8>,
+        cx: &mut Context<'_>,
+    ) {
+        let encrypts = self.keys.encrypts() || header.kind == Kind::Keys as u8;
+        envelope::seal(key, encrypts.then_some(self.salt), header, datagram);
+        debug_assert!(header.kind != Kind::HelloAck as u8 || datagram.len() <= ASKING_LEN);
+        cx.counters.datagrams_sent += 1;
+        cx.counters.bytes_sent += datagram.len() as u64;
+    }
+}
+
+/// Returns whether datagrams of a kind have all endpoints of their sender, and not only the first of each family.
+const fn names_all_endpoints(kind: Kind) -> bool {
+    matches!(kind, Kind::Hello | Kind::HelloAck | Kind::Proof | Kind::Welcome | Kind::EchoReply)
+}

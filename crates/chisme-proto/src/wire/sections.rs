@@ -1,0 +1,134 @@
+//! The sections inside the envelope: sender, body, digest, revoked keys and padding. See PROTOCOL.md, "Sections".
+
+use super::codec::Encode;
+use super::{Body, Kind, Malformed, decode_all, encode, encoded_len, envelope};
+use crate::crypto::TAG_LEN;
+use crate::types::Incarnation;
+use crate::{Endpoints, KeyId, NodeName};
+
+/// The type of a section.
+mod tag {
+    pub(super) const SENDER: u8 = 1;
+    pub(super) const BODY: u8 = 2;
+    pub(super) const DIGEST: u8 = 3;
+    pub(super) const PADDING: u8 = 4;
+    pub(super) const REVOKED: u8 = 5;
+}
+
+/// Bytes before the payload of a section.
+pub(crate) const SECTION_HEADER_LEN: usize = 3;
+
+/// Room beside a SWIM packet: for its header, a digest in a section of its own, and the tag.
+const BESIDE_PACKET: usize = 2 * SECTION_HEADER_LEN + 9 + TAG_LEN;
+
+/// The sender of a datagram. Its session is in the envelope.
+#[derive(Clone, Debug, PartialEq, Eq, bincode::Encode, bincode::BorrowDecode)]
+#[bincode(crate = "crate::wire::codec")]
+pub(crate) struct Sender {
+    pub(crate) name: NodeName,
+    pub(crate) endpoints: Endpoints,
+    /// The sender is alive in this incarnation.
+    pub(crate) incarnation: Incarnation,
+}
+
+impl Body<'_> {
+    /// Appends sender and body to a datagram that `envelope::start` began.
+    pub(crate) fn append_to(&self, sender: &Sender, datagram: &mut Vec<u8>) {
+        section(tag::SENDER, datagram, |out| encode(sender, out));
+        section(tag::BODY, datagram, |out| {
+            if let Self::Swim(packet) = self {
+                out.reserve(packet.len() + BESIDE_PACKET);
+            }
+            self.encode(out);
+        });
+    }
+}
+
+/// Appends a digest of what this node knows, if there is room for it.
+pub(crate) fn attach_digest(digest: u64, datagram: &mut Vec<u8>) {
+    attach(tag::DIGEST, &digest, datagram);
+}
+
+/// Appends the ids of the keys that this node has revoked, if there are any and room for them.
+pub(crate) fn attach_revoked(keys: &[KeyId], datagram: &mut Vec<u8>) {
+    if !keys.is_empty() {
+        attach(tag::REVOKED, &keys.to_vec(), datagram);
+    }
+}
+
+fn attach(tag: u8, content: &impl Encode, datagram: &mut Vec<u8>) {
+    let len = SECTION_HEADER_LEN + encoded_len(content);
+    if datagram.len() + len <= envelope::HEADER_LEN + envelope::MAX_BODY {
+        section(tag, datagram, |out| encode(content, out));
+    }
+}
+
+/// Appends a section that nobody reads, so that the datagram, tag included, has at least `total` bytes.
+pub(crate) fn pad_to(total: usize, datagram: &mut Vec<u8>) {
+    let end = total - TAG_LEN;
+    if datagram.len() < end {
+        section(tag::PADDING, datagram, |out| out.resize(end.max(out.len()), 0));
+    }
+}
+
+fn section(tag: u8, datagram: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
+    let payload = datagram.len() + SECTION_HEADER_LEN;
+    datagram.extend_from_slice(&[tag, 0, 0]);
+    write(datagram);
+    let len = u16::try_from(datagram.len() - payload).expect("a datagram is far below 64 KiB");
+    datagram[payload - 2..payload].copy_from_slice(&len.to_be_bytes());
+}
+
+/// A body that was understood.
+#[derive(Debug)]
+pub(crate) struct Parsed<'a> {
+    pub(crate) sender: Sender,
+    pub(crate) body: Body<'a>,
+    /// The digest of what the sender knows, if the datagram carries one.
+    pub(crate) digest: Option<u64>,
+    /// The keys that the sender has revoked.
+    pub(crate) revoked: Vec<KeyId>,
+    /// Sections that this version does not know; they were skipped.
+    pub(crate) unknown_sections: u32,
+}
+
+/// Reads the sections of a datagram of kind `kind`. Each known one may occur once.
+pub(crate) fn parse<'a>(kind: Kind, datagram: &'a [u8]) -> Result<Parsed<'a>, Malformed> {
+    debug_assert!(datagram.len() <= envelope::MAX_DATAGRAM, "the envelope checks the length");
+    let mut sender = None;
+    let mut body = None;
+    let mut digest = None;
+    let mut revoked = None;
+    let mut unknown_sections = 0;
+    let mut rest = datagram;
+    while !rest.is_empty() {
+        let (&[tag, high, low], after) = rest.split_first_chunk().ok_or(Malformed)?;
+        let len = usize::from(u16::from_be_bytes([high, low]));
+        let (payload, after) = after.split_at_checked(len).ok_or(Malformed)?;
+        rest = after;
+        match tag {
+            tag::SENDER => put(&mut sender, decode_all(payload)?)?,
+            tag::BODY => put(&mut body, Body::parse(kind, payload)?)?,
+            tag::DIGEST => put(&mut digest, decode_all(payload)?)?,
+            tag::REVOKED => put(&mut revoked, decode_all(payload)?)?,
+            tag::PADDING => {}
+            _ => unknown_sections += 1,
+        }
+    }
+    Ok(Parsed {
+        sender: sender.ok_or(Malformed)?,
+        body: body.ok_or(Malformed)?,
+        digest,
+        revoked: revoked.unwrap_or_default(),
+        unknown_sections,
+    })
+}
+
+/// Notes the content of a section, unless the datagram had such a section before.
+fn put<T>(slot: &mut Option<T>, value: T) -> Result<(), Malformed> {
+    if slot.is_some() {
+        return Err(Malformed);
+    }
+    *slot = Some(value);
+    Ok(())
+}
