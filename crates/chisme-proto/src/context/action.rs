@@ -25,6 +25,8 @@ pub(crate) enum Action {
     FindPath(Id),
     /// Dial addresses to compare views. With a member, its limit for unrequested datagrams applies.
     Dial { addrs: Vec<SocketAddr>, member: Option<Id> },
+    /// Report the fate of the longest datagrams to MTU discovery.
+    Mtu(MtuSignal),
     /// Stop the node.
     Stop(StopReason),
     /// Hand something to the driver.
@@ -40,4 +42,16 @@ pub(crate) enum Carrier {
     NewSocket,
     /// A new TCP connection, which stays open as a lifeline.
     Lifeline(LifelineId),
+}
+
+/// What anti-entropy observes. Its pages fill whole datagrams, so they serve as MTU probes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum MtuSignal {
+    /// A periodic round has started.
+    RoundStarted,
+    /// This node has requested buckets that differ, so a page should arrive.
+    PageRequested,
+    PageReceived,
+    /// There is a gap between two pages.
+    PageLost,
 }

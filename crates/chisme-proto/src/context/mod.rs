@@ -18,7 +18,7 @@ use crate::types::{Digest, Digests, Id, ProbeNumber, is_allowed};
 use crate::wire::{Body, Proof};
 use crate::{Config, Counters, Endpoints, Event, Instant, Output, Session};
 
-pub(crate) use action::{Action, Carrier};
+pub(crate) use action::{Action, Carrier, MtuSignal};
 pub(crate) use timers::{LONG_STOP, Timer, Timers};
 
 /// A process that has echoed a challenge, and wants to be a member.

@@ -30,14 +30,9 @@ pub(crate) struct Me {
     pub(crate) record_len: u16,
     pub(crate) clock: Clock,
     pub(crate) hearing: Hearing,
-    /// The length of the longest datagrams that seem to reach this node. Others lose them without a word on some paths.
+    /// The length of the longest datagrams that this node sends and requests, as `path::mtu` has found it.
     pub(crate) longest: usize,
-    /// When a datagram arrived that was longer than [`shorter`](Me::shorter).
-    pub(crate) long_heard: Instant,
 }
-
-/// The lengths of datagrams to which a node goes down if longer ones do not arrive.
-const SHORTER: [usize; 2] = [1_000, 750];
 
 impl Me {
     pub(crate) fn new(identity: Identity, now: Instant) -> Self {
@@ -57,7 +52,6 @@ impl Me {
             clock: Clock::new(session.unix_millis(), now),
             hearing: Hearing::new(now),
             longest: MAX_DATAGRAM,
-            long_heard: now,
         }
     }
 
@@ -74,11 +68,6 @@ impl Me {
 
     pub(crate) fn as_sender(&self) -> Sender {
         Sender { name: self.name.clone(), endpoints: self.endpoints, incarnation: self.incarnation }
-    }
-
-    /// Returns the next length to try if the longest datagrams do not arrive.
-    pub(crate) fn shorter(&self) -> Option<usize> {
-        SHORTER.into_iter().find(|len| *len < self.longest)
     }
 
     /// Returns the room for the body of a datagram, in bytes.

@@ -66,9 +66,9 @@ impl Node {
         }
     }
 
-    /// If `sync` has found that other lengths of datagrams arrive than before, foca writes packets of that length.
+    /// Applies the MTU if it has changed. foca must restart to write packets of another length.
     pub(super) fn follow_longest(&mut self) {
-        let longest = self.components.sync.longest;
+        let longest = self.components.mtu.mtu;
         if longest != self.me.longest {
             self.me.longest = longest;
             self.run(|components, cx| components.swim.restart(cx));

@@ -10,11 +10,10 @@ use std::time::Duration;
 
 use rand::RngExt;
 
-use crate::context::{Context, Spread, Timer};
+use crate::context::{Action, Context, MtuSignal, Spread, Timer};
 use crate::limit::{Budget, Rate, TokenBucket};
 use crate::membership::{Entry, Peer, StatusChange};
 use crate::types::{Fineness, Id, Index, NameHash};
-use crate::wire::envelope::MAX_DATAGRAM;
 use crate::wire::{Body, SyncBody, SyncPage};
 use crate::{Instant, Usage};
 use pages::{MAX_POSTPONED, PageRequest, Postponed};
@@ -54,15 +53,6 @@ const SPREAD: Rate = Rate { per_second: 16, burst: 16 };
 const FEW_CHANGES: usize = 16;
 const SMALL_PART: u128 = u128::MAX / 4;
 
-/// After so many missed pages in a row, the node wants shorter datagrams.
-const MANY_MISSED: u32 = 4;
-
-/// How long a page may take, how long missed pages count, and how long a node uses shorter datagrams.
-const PAGE_PATIENCE: Duration = Duration::from_secs(1);
-const MISSED_LATELY: Duration = Duration::from_secs(10);
-const HEARD_LATELY: Duration = Duration::from_secs(2);
-const SHORT_FOR: Duration = Duration::from_secs(600);
-
 #[derive(Debug)]
 pub(crate) struct Sync {
     wait: Duration,
@@ -83,16 +73,8 @@ pub(crate) struct Sync {
     postponed: BTreeMap<Index, Postponed>,
     /// Limits the changes of pages that are spread as updates.
     spread: TokenBucket,
-    /// When this node asked for a page that has not come yet.
-    page_expected_since: Option<Instant>,
     /// The sender of the last page, and the name hash up to which it went.
     last_page: Option<(Index, NameHash)>,
-    /// How many pages did not arrive, and since when.
-    missed: u32,
-    missed_since: Instant,
-    /// The length of the longest datagrams that seem to arrive. `Node` takes it over for all components.
-    pub(crate) longest: usize,
-    shortened_at: Instant,
 }
 
 impl Sync {
@@ -109,12 +91,7 @@ impl Sync {
             pages: Budget::new(PAGES_TO_ONE, MAX_PAGE_SOURCES, PAGES, now),
             postponed: BTreeMap::new(),
             spread: TokenBucket::new(SPREAD, now),
-            page_expected_since: None,
             last_page: None,
-            missed: 0,
-            missed_since: now,
-            longest: MAX_DATAGRAM,
-            shortened_at: now,
         }
     }
 
@@ -173,7 +150,7 @@ impl Sync {
         };
         // The first member that comes up sets the timer again.
         let Some(to) = cx.members.random_reached(cx.rng).map(Entry::id) else { return };
-        self.lengthen(cx);
+        cx.act(Action::Mtu(MtuSignal::RoundStarted));
         cx.counters.sync_rounds += 1;
         if differed {
             self.compare(to, cx);
@@ -195,7 +172,7 @@ impl Sync {
         }
         let Some(entry) = cx.sender(peer) else { return };
         if self.may_compare(cx) {
-            self.expect_page(cx);
+            cx.act(Action::Mtu(MtuSignal::PageRequested));
             self.pause_ends = cx.now + cx.jittered(self.pause);
             self.pause = (self.pause * 2).min(LAST_ROUND);
             self.compare(entry.id(), cx);
@@ -215,7 +192,7 @@ impl Sync {
         match body {
             SyncBody::Digest(digest) => {
                 if digest != cx.digest_with_me().to_u64() && self.may_compare(cx) {
-                    self.expect_page(cx);
+                    cx.act(Action::Mtu(MtuSignal::PageRequested));
                     self.compare(from, cx);
                 }
             }
@@ -272,48 +249,6 @@ impl Sync {
         let fineness = Fineness::for_members(cx.members.up());
         let digests = cx.digests_with_me().shortened(fineness, cx.rng.random());
         cx.send_to(to, Body::Sync(SyncBody::Buckets(Box::new(digests), longest)));
-    }
-
-    /// This node compares with a member that knows something else, so a page should come.
-    fn expect_page(&mut self, cx: &mut Context<'_>) {
-        if let Some(asked_at) = self.page_expected_since
-            && cx.now.saturating_since(asked_at) >= PAGE_PATIENCE
-        {
-            self.page_missed(cx);
-        }
-        self.page_expected_since.get_or_insert(cx.now);
-    }
-
-    /// A page has not arrived. If that happens again and again within seconds, and no long datagram arrives at all, the path
-    /// may lose them.
-    fn page_missed(&mut self, cx: &mut Context<'_>) {
-        self.page_expected_since = None;
-        let Some(shorter) = cx.me.shorter() else { return };
-        // Pages of several members may have mixed.
-        let hears_long = cx.now.saturating_since(cx.me.long_heard) < HEARD_LATELY;
-        let is_old = cx.now.saturating_since(self.missed_since) >= MISSED_LATELY;
-        if is_old || hears_long {
-            self.missed = 0;
-            self.missed_since = cx.now;
-        }
-        self.missed += 1;
-        if self.missed < MANY_MISSED {
-            return;
-        }
-        self.missed = 0;
-        self.shortened_at = cx.now;
-        tracing::warn!(
-            bytes = shorter,
-            "long datagrams do not arrive; this node uses shorter ones"
-        );
-        self.longest = shorter;
-    }
-
-    /// Tries long datagrams again after some minutes.
-    fn lengthen(&mut self, cx: &Context<'_>) {
-        if cx.now.saturating_since(self.shortened_at) >= SHORT_FOR {
-            self.longest = MAX_DATAGRAM;
-        }
     }
 }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::{PAGES_TO_ONE, Sync};
 use crate::MemberState;
-use crate::context::{Action, Context, Timer};
+use crate::context::{Action, Context, MtuSignal, Timer};
 use crate::membership::Entry;
 use crate::types::{BucketSet, Id, Index, NameHash, Status};
 use crate::wire::envelope::MAX_BODY;
@@ -123,7 +123,7 @@ impl Sync {
         cx: &mut Context<'_>,
     ) {
         self.differed |= differed;
-        self.page_expected_since = None;
+        cx.act(Action::Mtu(MtuSignal::PageReceived));
         if page.complete {
             self.check_order(page, from, cx);
         }
@@ -149,7 +149,7 @@ impl Sync {
         let last = self.last_page.replace((from.index, page.up_to));
         let Some(above) = page.above else { return };
         if last != Some((from.index, above)) {
-            self.page_missed(cx);
+            cx.act(Action::Mtu(MtuSignal::PageLost));
         }
     }
 }
