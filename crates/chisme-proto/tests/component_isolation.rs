@@ -5,21 +5,23 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-const COMPONENTS: [&str; 14] = [
-    "contacts",
-    "detector",
-    "filter",
-    "gossip",
+/// The module of each component. `join::leave` and `join::reconnect` are no part of `join`.
+const COMPONENTS: [&str; 15] = [
+    "detector::lifelines",
+    "detector::quorum",
+    "detector::swim",
+    "detector::verifier",
+    "gossip::anti_entropy",
+    "gossip::broadcast",
     "join",
-    "leave",
-    "lifelines",
-    "messages",
-    "missing",
-    "paths",
-    "records",
-    "swim",
-    "sync",
-    "transport",
+    "join::leave",
+    "join::reconnect",
+    "membership::admission",
+    "metadata",
+    "path::mtu",
+    "path::validation",
+    "pubsub",
+    "security",
 ];
 
 /// Returns all sources with their paths inside `src`, without comments and tests.
@@ -44,29 +46,76 @@ fn sources() -> Vec<(PathBuf, String)> {
     sources
 }
 
-/// Returns the component or module that a file belongs to.
-fn module_of(path: &Path) -> String {
-    let first = path.iter().next().expect("a path has a first part");
-    Path::new(first).with_extension("").to_string_lossy().into_owned()
+/// Returns the module of a file, such as `join::dial`.
+fn module_of(file: &Path) -> String {
+    let file = file.with_extension("");
+    let parts: Vec<_> = file.iter().map(|part| part.to_string_lossy()).collect();
+    parts.join("::").trim_end_matches("::mod").to_owned()
+}
+
+/// Returns the innermost component that contains a module or an item.
+fn component_of(path: &str) -> Option<&'static str> {
+    let path = format!("{path}::");
+    let around = COMPONENTS.into_iter().filter(|name| path.starts_with(&format!("{name}::")));
+    around.max_by_key(|name| name.len())
+}
+
+/// Returns all paths in the code. Lists are expanded: `a::{b, c}` gives `a::b` and `a::c`.
+fn paths_in(code: &str) -> Vec<String> {
+    let mut paths = Vec::new();
+    // What stands before each open brace: a path that ends in `::`, or nothing.
+    let mut prefixes: Vec<String> = Vec::new();
+    let mut word = String::new();
+    for character in code.chars() {
+        if character.is_alphanumeric() || matches!(character, '_' | ':') {
+            word.push(character);
+            continue;
+        }
+        let path = format!("{}{word}", prefixes.last().map_or("", String::as_str));
+        if character == '{' {
+            prefixes.push(if word.ends_with("::") { path } else { String::new() });
+        } else if !word.is_empty() && path.contains("::") {
+            paths.push(path);
+        }
+        if character == '}' {
+            prefixes.pop();
+        }
+        word.clear();
+    }
+    paths
+}
+
+/// Returns a path that is written in `module` as a path from the crate root.
+fn resolve(module: &str, path: &str) -> String {
+    let mut parts: Vec<&str> = module.split("::").collect();
+    for part in path.split("::") {
+        match part {
+            "crate" => parts.clear(),
+            "super" => _ = parts.pop(),
+            "self" => {}
+            _ => parts.push(part),
+        }
+    }
+    parts.join("::")
 }
 
 #[test]
 fn only_node_knows_components() {
     let sources = sources();
-    let mut found = Vec::new();
     for component in COMPONENTS {
-        assert!(sources.iter().any(|(path, _)| module_of(path) == component), "{component}");
-        let is_outside = |path: &Path| {
-            let module = module_of(path);
-            module != component && module != "node" && module != "lib"
-        };
-        for (path, code) in sources.iter().filter(|(path, _)| is_outside(path)) {
-            // As a path, or in a list: `use crate::{Instant, missing}`.
-            let lists = code.split("use crate::{").skip(1);
-            let mut listed = lists.flat_map(|list| list.split('}').next().unwrap_or("").split(','));
-            let is_listed = listed.any(|name| name.trim().split("::").next() == Some(component));
-            if is_listed || code.contains(&format!("crate::{component}::")) {
-                found.push(format!("{} uses {component}", path.display()));
+        assert!(sources.iter().any(|(file, _)| module_of(file) == component), "{component}");
+    }
+    let mut found = Vec::new();
+    for (file, code) in &sources {
+        let module = module_of(file);
+        if file.starts_with("node") || module == "lib" {
+            continue;
+        }
+        for path in paths_in(code) {
+            if let Some(used) = component_of(&resolve(&module, &path))
+                && Some(used) != component_of(&module)
+            {
+                found.push(format!("{} uses {used}", file.display()));
             }
         }
     }
@@ -74,9 +123,24 @@ fn only_node_knows_components() {
 }
 
 #[test]
+fn imports_of_components_are_found_in_any_spelling() {
+    for (module, code) in [
+        ("pubsub", "use crate::{Instant, join::{leave, Other}};"),
+        ("pubsub", "fn f() { crate::join::leave::f(); }"),
+        ("join::dial", "use super::leave::Leave;"),
+        ("join", "use leave::*;"),
+    ] {
+        let mut paths = paths_in(code).into_iter();
+        let is_found =
+            paths.any(|path| component_of(&resolve(module, &path)) == Some("join::leave"));
+        assert!(is_found, "{code}");
+    }
+}
+
+#[test]
 fn only_swim_knows_foca() {
-    for (path, code) in sources() {
+    for (file, code) in sources() {
         let knows_foca = code.contains("foca::") || code.contains("use foca");
-        assert!(!knows_foca || module_of(&path) == "swim", "{}", path.display());
+        assert!(!knows_foca || file.starts_with("detector/swim"), "{}", file.display());
     }
 }
