@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::Instant;
 
 /// One token, in the unit that buckets count in: what a rate of 1/s brings in a microsecond is one.
-const TOKEN: u64 = 1_000_000;
+const UNITS_PER_TOKEN: u64 = 1_000_000;
 
 /// How many may pass.
 #[derive(Clone, Copy, Debug)]
@@ -29,15 +29,15 @@ pub(crate) struct TokenBucket {
 
 impl TokenBucket {
     pub(crate) fn new(rate: Rate, now: Instant) -> Self {
-        Self { rate, level: u64::from(rate.burst) * TOKEN, last: now }
+        Self { rate, level: u64::from(rate.burst) * UNITS_PER_TOKEN, last: now }
     }
 
     /// Returns whether one more may pass, and counts it if so.
     pub(crate) fn allow(&mut self, now: Instant) -> bool {
         self.fill(now);
-        let may = self.level >= TOKEN;
+        let may = self.level >= UNITS_PER_TOKEN;
         if may {
-            self.level -= TOKEN;
+            self.level -= UNITS_PER_TOKEN;
         }
         may
     }
@@ -45,14 +45,15 @@ impl TokenBucket {
     /// Returns whether the bucket is full again, so that it can be dropped.
     fn is_full(&mut self, now: Instant) -> bool {
         self.fill(now);
-        self.level == u64::from(self.rate.burst) * TOKEN
+        self.level == u64::from(self.rate.burst) * UNITS_PER_TOKEN
     }
 
     fn fill(&mut self, now: Instant) {
         let micros = u64::try_from((now - self.last).as_micros()).unwrap_or(u64::MAX);
         let gained = micros.saturating_mul(self.rate.per_second.into());
         if gained > 0 {
-            self.level = self.level.saturating_add(gained).min(u64::from(self.rate.burst) * TOKEN);
+            self.level =
+                self.level.saturating_add(gained).min(u64::from(self.rate.burst) * UNITS_PER_TOKEN);
             self.last = now;
         }
     }
@@ -60,14 +61,14 @@ impl TokenBucket {
 
 /// A limit for each address, and one for all of them together.
 #[derive(Debug)]
-pub(crate) struct Budget {
+pub(crate) struct RateLimiter {
     each: Rate,
     max_sources: usize,
     sources: BTreeMap<SocketAddr, TokenBucket>,
     all: TokenBucket,
 }
 
-impl Budget {
+impl RateLimiter {
     /// Counts at most `max_sources` addresses one by one.
     pub(crate) fn new(each: Rate, max_sources: usize, all: Rate, now: Instant) -> Self {
         Self { each, max_sources, sources: BTreeMap::new(), all: TokenBucket::new(all, now) }
@@ -214,7 +215,7 @@ mod tests {
     fn new_address_replaces_the_least_limited_one() {
         let each = Rate { per_second: 1, burst: 2 };
         let all = Rate { per_second: 100, burst: 100 };
-        let mut limits = Budget::new(each, 3, all, at(0));
+        let mut limits = RateLimiter::new(each, 3, all, at(0));
         for n in [1, 1, 2, 3, 3] {
             assert!(limits.allow(source(n), at(0)), "{n}");
         }

@@ -12,15 +12,15 @@ use crate::{LifelineId, Output, Question, Session, StopReason};
 pub(crate) enum Action {
     /// Send a body to a process.
     Send { to: SocketAddr, session: Session, body: Body<'static>, by: Carrier },
-    /// Send a body to a member on its path. If the path is unknown, the datagram waits for it. The question names the
+    /// Send a body to a member on its path. If the path is unknown, the datagram waits for it. The probe names the
     /// datagram, if the host of the member may refuse it.
     SendTo { to: Id, body: Body<'static>, question: Option<Question> },
     /// Change the status of a member, and spread the change.
     Apply(Id, Status),
     /// Tell a member that it is down here, or has left, within a limit for each member. It refutes that.
-    TellDown(Id),
+    NotifyDown(Id),
     /// Tell a process that its session is not the newest of its name.
-    TellOutdated(Box<Peer>),
+    NotifyStaleSession(Box<Peer>),
     /// Ask a member at all its addresses, because it does not answer on its path or has none yet.
     FindPath(Id),
     /// Dial addresses to compare views. With a member, its limit for unrequested datagrams applies.

@@ -2,7 +2,7 @@
 //!
 //! A component owns its state, reads the rest here, and never calls another component. If only one of its callers needs a
 //! result, the method returns it, and `Node` goes on from there. What several components ask for is an [`Action`]. `Node`
-//! carries the actions out in their order after the component has returned. Until then, `members` and `me` stay as they were.
+//! carries the actions out in their order after the component has returned. Until then, `members` and `local` stay as they were.
 
 mod action;
 mod timers;
@@ -13,13 +13,13 @@ use std::time::Duration;
 use rand::RngExt;
 use rand::rngs::ChaCha8Rng;
 
-use crate::membership::{Entry, Me, Members, Peer};
+use crate::membership::{Entry, LocalMember, Members, Peer};
 use crate::types::{Digest, Digests, Id, ProbeNumber, is_allowed};
 use crate::wire::{Body, Proof};
 use crate::{Config, Counters, Endpoints, Event, Instant, Output, Session};
 
 pub(crate) use action::{Action, Carrier, MtuSignal};
-pub(crate) use timers::{LONG_STOP, Timer, Timers};
+pub(crate) use timers::{LONG_STALL_THRESHOLD, Timer, Timers};
 
 /// A process that has echoed a challenge, and wants to be a member.
 #[derive(Debug)]
@@ -50,7 +50,7 @@ pub(crate) enum Audience {
 pub(crate) struct Context<'a> {
     pub(crate) now: Instant,
     pub(crate) config: &'a Config,
-    pub(crate) me: &'a Me,
+    pub(crate) local: &'a LocalMember,
     pub(crate) members: &'a Members,
     pub(crate) rng: &'a mut ChaCha8Rng,
     pub(crate) timers: &'a mut Timers,
@@ -64,7 +64,7 @@ pub(crate) struct FirstPing {
     pub(crate) to: Id,
     pub(crate) number: ProbeNumber,
     pub(crate) packet: Vec<u8>,
-    /// Whether foca has chosen the member, and waits for its answer. Otherwise only `detector` does.
+    /// Whether foca has chosen the member, and waits for its answer. Otherwise only `verifier` does.
     pub(crate) is_by_foca: bool,
 }
 
@@ -85,8 +85,8 @@ impl<'a> Context<'a> {
     /// that redirects a datagram must not make this node send to a stranger.
     pub(crate) fn dial_back(&mut self, peer: &Peer) {
         let Some(entry) = self.members.find(peer.hash) else { return };
-        let mut addrs = self.where_to_dial(entry);
-        for addr in self.me.candidates(&peer.sender.endpoints) {
+        let mut addrs = self.dial_addresses(entry);
+        for addr in self.local.candidates(&peer.sender.endpoints) {
             if !addrs.contains(&addr) {
                 addrs.push(addr);
             }
@@ -95,8 +95,8 @@ impl<'a> Context<'a> {
     }
 
     /// Returns the addresses at which to dial a member: where it has answered, and those that it names.
-    pub(crate) fn where_to_dial(&self, entry: &Entry) -> Vec<SocketAddr> {
-        let mut addrs = self.me.candidates(&entry.endpoints());
+    pub(crate) fn dial_addresses(&self, entry: &Entry) -> Vec<SocketAddr> {
+        let mut addrs = self.local.candidates(&entry.endpoints());
         if let Some(path) = entry.path() {
             addrs.retain(|addr| *addr != path);
             addrs.insert(0, path);
@@ -158,21 +158,21 @@ impl<'a> Context<'a> {
     }
 
     /// Returns the digest of all members that this node knows, itself included.
-    pub(crate) const fn digest_with_me(&self) -> Digest {
+    pub(crate) const fn cluster_digest(&self) -> Digest {
         let mut digest = self.members.digests_of_others().all;
-        digest.add(self.me.hash, self.me.session, self.me.record_version);
+        digest.add(self.local.hash, self.local.session, self.local.record_version);
         digest
     }
 
     /// Returns the digests of all buckets, this node included.
-    pub(crate) fn digests_with_me(&self) -> Digests {
+    pub(crate) fn bucket_digests(&self) -> Digests {
         let mut digests = self.members.digests_of_others().clone();
-        digests.add(self.me.hash, self.me.session, self.me.record_version);
+        digests.add(self.local.hash, self.local.session, self.local.record_version);
         digests
     }
 
     /// Returns whether a session is more than ten years ahead of this node's clock.
-    pub(crate) fn is_too_far(&self, session: Session) -> bool {
-        self.me.clock.is_too_far(session, self.now)
+    pub(crate) fn is_too_far_ahead(&self, session: Session) -> bool {
+        self.local.clock.is_too_far_ahead(session, self.now)
     }
 }

@@ -7,11 +7,11 @@ use crate::wire::Nonce;
 use crate::{Instant, RequestId};
 
 /// A timeout that comes later than this means that the process was stopped, not busy.
-const STALL: Duration = Duration::from_millis(500);
+const STALL_THRESHOLD: Duration = Duration::from_millis(500);
 
-/// After a shorter stop, this node still spreads news in time. Otherwise a process that waits a second for a processor, again and
+/// After a shorter stop, this node still spreads updates in time. Otherwise a process that waits a second for a processor, again and
 /// again, would hardly ever do that: members would stay suspect because their refutations do not spread.
-pub(crate) const LONG_STOP: Duration = Duration::from_secs(3);
+pub(crate) const LONG_STALL_THRESHOLD: Duration = Duration::from_secs(3);
 
 /// The reason for a timer. Each has one timer: if it is set again, the earlier moment is void.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,16 +22,16 @@ pub(crate) enum Timer {
     Relays,
     /// Waiting updates are sent.
     Gossip,
-    /// News are forwarded to the neighbours of this node.
+    /// Updates are forwarded to the neighbours of this node.
     Forward,
     /// A member that has not answered is asked again.
-    Detector,
+    Verifier,
     /// The seeds are looked up.
     Seeds,
     /// A member that is missing is dialled.
-    Missing,
+    Reconnect,
     /// This node compares what it knows with a random member.
-    Sync,
+    AntiEntropy,
     /// A member that has reached its limit gets further pages.
     Pages(Index),
     /// Records are sent or asked for.
@@ -41,7 +41,7 @@ pub(crate) enum Timer {
     /// This node tells others the last numbers of messages.
     MessageNumbers,
     /// Members that may not exist are asked.
-    Invented,
+    Unverified,
     /// An address is dialled again.
     Dial(Nonce),
     /// The holder of a disputed name is asked again.
@@ -55,7 +55,7 @@ pub(crate) enum Timer {
     /// Members that have not reported their keys are asked again.
     KeyChanges,
     /// The members are asked whether they answer.
-    Contacts,
+    Quorum,
     /// Users hear of the new path of a member.
     Paths,
 }
@@ -71,8 +71,8 @@ struct SetTimer {
 
 impl Timer {
     /// Returns whether the timer only spreads what this node knows. The others may conclude something from silence.
-    const fn spreads_news(self) -> bool {
-        matches!(self, Self::Gossip | Self::Forward | Self::Sync)
+    const fn only_spreads_updates(self) -> bool {
+        matches!(self, Self::Gossip | Self::Forward | Self::AntiEntropy)
     }
 }
 
@@ -131,16 +131,16 @@ impl Timers {
     }
 
     /// If this input comes much later than the first timer and the last input, moves the timers by as much. Those that only spread
-    /// news stay if the stop was shorter than [`LONG_STOP`].
+    /// updates stay if the stop was shorter than [`LONG_STALL_THRESHOLD`].
     pub(crate) fn shift_if_late(&mut self, now: Instant) -> Option<Duration> {
         let last_input = std::mem::replace(&mut self.last_input, now);
         let next = self.next()?;
-        if now.saturating_since(next.max(last_input)) <= STALL {
+        if now.saturating_since(next.max(last_input)) <= STALL_THRESHOLD {
             return None;
         }
         let late = now - next;
         for timer in &mut self.set {
-            if late >= LONG_STOP || !timer.timer.spreads_news() {
+            if late >= LONG_STALL_THRESHOLD || !timer.timer.only_spreads_updates() {
                 timer.at = timer.at + late;
             } else {
                 // The next stop must not count this one again.
@@ -162,47 +162,47 @@ mod tests {
     #[test]
     fn late_timeout_shifts_all_timers() {
         let mut timers = Timers::default();
-        timers.set(Timer::Missing, at(1_000));
+        timers.set(Timer::Reconnect, at(1_000));
         timers.set(Timer::Ping(RequestId(2)), at(1_500));
         assert_eq!(timers.shift_if_late(at(1_500)), None);
         assert_eq!(timers.shift_if_late(at(5_000)), Some(Duration::from_secs(4)));
-        assert!(matches!(timers.pop_due(at(5_000)), Some(Timer::Missing)));
+        assert!(matches!(timers.pop_due(at(5_000)), Some(Timer::Reconnect)));
         assert!(timers.pop_due(at(5_499)).is_none());
         assert!(matches!(timers.pop_due(at(5_500)), Some(Timer::Ping(RequestId(2)))));
     }
 
     #[test]
-    fn short_stops_do_not_delay_news() {
+    fn short_stalls_do_not_delay_updates() {
         let mut timers = Timers::default();
-        timers.set(Timer::Detector, at(1_000));
+        timers.set(Timer::Verifier, at(1_000));
         timers.set(Timer::Gossip, at(1_200));
         assert_eq!(timers.shift_if_late(at(2_000)), Some(Duration::from_secs(1)));
-        assert!(matches!(timers.pop_due(at(2_000)), Some(Timer::Detector)));
+        assert!(matches!(timers.pop_due(at(2_000)), Some(Timer::Verifier)));
         assert!(matches!(timers.pop_due(at(2_000)), Some(Timer::Gossip)));
-        timers.set(Timer::Detector, at(3_000));
+        timers.set(Timer::Verifier, at(3_000));
         timers.set(Timer::Gossip, at(3_200));
         assert_eq!(timers.shift_if_late(at(6_000)), Some(Duration::from_secs(3)));
-        assert!(matches!(timers.pop_due(at(6_000)), Some(Timer::Detector)));
+        assert!(matches!(timers.pop_due(at(6_000)), Some(Timer::Verifier)));
         assert!(timers.pop_due(at(6_000)).is_none());
     }
 
     #[test]
     fn equal_timers_fire_in_insertion_order() {
         let mut timers = Timers::default();
-        timers.set(Timer::Sync, at(10));
+        timers.set(Timer::AntiEntropy, at(10));
         timers.set(Timer::Ping(RequestId(1)), at(10));
         timers.set(Timer::Gossip, at(10));
         timers.set(Timer::Ping(RequestId(2)), at(10));
-        timers.set(Timer::Sync, at(10));
-        timers.set(Timer::Missing, at(5));
+        timers.set(Timer::AntiEntropy, at(10));
+        timers.set(Timer::Reconnect, at(5));
         assert_eq!(timers.next(), Some(at(5)));
-        timers.clear(Timer::Missing);
+        timers.clear(Timer::Reconnect);
         assert_eq!(timers.next(), Some(at(10)));
         assert!(timers.pop_due(at(9)).is_none());
         assert!(matches!(timers.pop_due(at(10)), Some(Timer::Ping(_))));
         assert!(matches!(timers.pop_due(at(10)), Some(Timer::Gossip)));
         assert!(matches!(timers.pop_due(at(10)), Some(Timer::Ping(RequestId(2)))));
-        assert!(matches!(timers.pop_due(at(10)), Some(Timer::Sync)));
+        assert!(matches!(timers.pop_due(at(10)), Some(Timer::AntiEntropy)));
         assert!(timers.pop_due(at(10)).is_none() && timers.next().is_none());
     }
 }

@@ -1,4 +1,4 @@
-//! Secrets: from the cookie that people share to the keys that authenticate datagrams.
+//! The keyring: the key that seals datagrams, the keys that open them, and revoked keys.
 //!
 //! A cookie is a human's secret, so it is stretched (PBKDF2) before anything is derived from it; a
 //! key of 32 random bytes, written as 64 hexadecimal digits, is taken as it is. HKDF then binds the

@@ -12,29 +12,29 @@ use crate::wire::Body;
 use crate::{Instant, LifelineId, Output, Usage};
 
 /// How many members this node keeps a lifeline to.
-const WATCHED: usize = 3;
+const MAX_LIFELINES: usize = 3;
 
 /// How long after a change of the members the lifelines move. Then the changes of a moment count together.
-const SETTLE: Duration = Duration::from_millis(50);
+const REBALANCE_DELAY: Duration = Duration::from_millis(50);
 
 /// The same while churn is high. A newcomer gets the member table in the order of name hashes. If it chose from the first pages,
 /// all newcomers would open lifelines to the same three members.
-const SETTLE_IN_CHURN: Duration = Duration::from_secs(2);
+const REBALANCE_DELAY_IN_CHURN: Duration = Duration::from_secs(2);
 
-/// The wait before this node opens a lifeline again. It doubles after each lifeline that was shorter than [`GOOD`].
-const RETRY: Duration = Duration::from_secs(1);
-const LONGEST_RETRY: Duration = Duration::from_secs(300);
-const GOOD: Duration = Duration::from_secs(10);
+/// The wait before this node opens a lifeline again. It doubles after each lifeline that was shorter than [`STABLE_LIFELINE_THRESHOLD`].
+const MIN_RECONNECT_BACKOFF: Duration = Duration::from_secs(1);
+const MAX_RECONNECT_BACKOFF: Duration = Duration::from_secs(300);
+const STABLE_LIFELINE_THRESHOLD: Duration = Duration::from_secs(10);
 
 /// The first wait for the path of a member. It doubles, too.
-const FIND_PATH: Duration = Duration::from_millis(200);
+const PATH_WAIT_BACKOFF: Duration = Duration::from_millis(200);
 
 /// The lifelines of this node.
 #[derive(Debug, Default)]
 pub(crate) struct Lifelines {
     watched: Vec<Watched>,
     last: u64,
-    /// Whether the timer waits for [`SETTLE_IN_CHURN`].
+    /// Whether the timer waits for [`REBALANCE_DELAY_IN_CHURN`].
     is_postponed: bool,
 }
 
@@ -53,7 +53,7 @@ struct Watched {
 
 impl Lifelines {
     pub(crate) fn usage(&self) -> Usage {
-        Usage::new("lifelines", self.watched.len(), WATCHED)
+        Usage::new("lifelines", self.watched.len(), MAX_LIFELINES)
     }
 
     pub(crate) fn on_change(&mut self, change: &StatusChange, cx: &mut Context<'_>) {
@@ -61,10 +61,10 @@ impl Lifelines {
             return;
         }
         if !cx.has_high_churn() {
-            cx.timers.set_earlier(Timer::Lifelines, cx.now + SETTLE);
+            cx.timers.set_earlier(Timer::Lifelines, cx.now + REBALANCE_DELAY);
         } else if !self.is_postponed {
             self.is_postponed = true;
-            cx.timers.set(Timer::Lifelines, cx.now + SETTLE_IN_CHURN);
+            cx.timers.set(Timer::Lifelines, cx.now + REBALANCE_DELAY_IN_CHURN);
         }
     }
 
@@ -86,8 +86,8 @@ impl Lifelines {
                 if entry.path().is_none() {
                     cx.act(Action::FindPath(one.member));
                 }
-                let wait = FIND_PATH.saturating_mul(2_u32.saturating_pow(one.waits));
-                one.at = cx.now + wait.min(LONGEST_RETRY);
+                let wait = PATH_WAIT_BACKOFF.saturating_mul(2_u32.saturating_pow(one.waits));
+                one.at = cx.now + wait.min(MAX_RECONNECT_BACKOFF);
                 one.waits += 1;
                 cx.timers.set_earlier(Timer::Lifelines, one.at);
                 continue;
@@ -109,7 +109,7 @@ impl Lifelines {
     /// Watches the next members in the order of name hashes. Closes the lifelines to others.
     fn choose(&mut self, cx: &mut Context<'_>) {
         let mut old = std::mem::take(&mut self.watched);
-        for entry in cx.members.up_after(cx.me.hash).take(WATCHED) {
+        for entry in cx.members.up_after(cx.local.hash).take(MAX_LIFELINES) {
             let member = entry.id();
             let watched = match old.iter().position(|one| one.member == member) {
                 Some(place) => old.swap_remove(place),
@@ -145,9 +145,11 @@ impl Lifelines {
     pub(crate) fn ended(&mut self, lifeline: LifelineId, cx: &mut Context<'_>) -> Option<Id> {
         let one = self.watched.iter_mut().find(|one| one.lifeline == Some(lifeline))?;
         cx.counters.lifelines_ended += 1;
-        let has_lasted = cx.now.saturating_since(one.at) >= GOOD;
+        let has_lasted = cx.now.saturating_since(one.at) >= STABLE_LIFELINE_THRESHOLD;
         one.failures = if has_lasted { 0 } else { one.failures + 1 };
-        let wait = RETRY.saturating_mul(2_u32.saturating_pow(one.failures)).min(LONGEST_RETRY);
+        let wait = MIN_RECONNECT_BACKOFF
+            .saturating_mul(2_u32.saturating_pow(one.failures))
+            .min(MAX_RECONNECT_BACKOFF);
         one.lifeline = None;
         one.at = cx.now + wait;
         cx.timers.set_earlier(Timer::Lifelines, one.at);

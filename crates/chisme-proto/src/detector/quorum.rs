@@ -1,4 +1,4 @@
-//! Follows which members answer this node. It tells the embedder when nobody does, and how many do.
+//! Counts the members that answer this node, for a quorum, and detects that the node is cut off.
 //!
 //! It changes no status: a member that does not answer this node may answer others.
 //!
@@ -13,19 +13,19 @@ use std::time::Duration;
 use rand::RngExt;
 
 use crate::context::{Context, Timer};
-use crate::membership::{Entry, Peer, long_silence};
+use crate::membership::{Entry, Peer, isolation_timeout};
 use crate::types::{Evidence, Index};
 use crate::wire::{Body, Token};
 use crate::{Answering, Detector, Event, Instant, MemberState, Output, Reach, Usage};
 
 /// How many members this node asks. The others are no contacts.
-const MAX_CONTACTS_FOLLOWED: usize = 256;
+const MAX_TRACKED_MEMBERS: usize = 256;
 
 /// A member that has answered is asked again after a quarter of the window, and one that has not after an eighth.
-const TURNS: u32 = 8;
+const PROBES_PER_WINDOW: u32 = 8;
 
 /// How long the members may take to reach this node at the address that it advertises.
-const UNREACHED_FOR: Duration = Duration::from_secs(10);
+const UNREACHED_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long an answer counts. The count of the contacts stays valid for half a window more. Together that is the shortest
 /// time in which others find a silent node down.
@@ -34,14 +34,14 @@ fn window(settings: &Detector) -> Duration {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Contacts {
-    /// When a member last answered a question of this node.
+pub(crate) struct Quorum {
+    /// When a member last answered a probe of this node.
     answered: Option<Instant>,
     is_cut_off: bool,
     /// The last Echo that was sent because nobody had answered.
-    doubted: Option<Token>,
+    isolation_probe: Option<Token>,
     /// The last Echoes, and when they were sent.
-    asked: VecDeque<(Token, Instant)>,
+    probes: VecDeque<(Token, Instant)>,
     members: BTreeMap<Index, AnsweringMember>,
     /// When this node first had a member, until it is clear whether others reach it at the address that it was told to
     /// advertise.
@@ -57,9 +57,9 @@ struct AnsweringMember {
     last: Instant,
 }
 
-impl Contacts {
+impl Quorum {
     pub(crate) fn usage(&self) -> Usage {
-        Usage::new("contacts", self.members.len(), MAX_CONTACTS_FOLLOWED)
+        Usage::new("contacts", self.members.len(), MAX_TRACKED_MEMBERS)
     }
 
     pub(crate) fn reach(&self, last_heard: Instant, was_refused: bool) -> Reach {
@@ -69,7 +69,7 @@ impl Contacts {
         Reach { last_heard, has_joined, is_cut_off: self.is_cut_off, is_refused }
     }
 
-    /// A member has answered a question of this node, of whatever kind.
+    /// A member has answered a probe of this node, of whatever kind.
     pub(crate) fn answered(&mut self, cx: &mut Context<'_>) {
         self.answered = Some(cx.now);
         if std::mem::take(&mut self.is_cut_off) {
@@ -91,7 +91,9 @@ impl Contacts {
         if silence < cx.config.detector.probe_period * 3 / 2 {
             return;
         }
-        if silence >= long_silence(&cx.config.detector) && cx.members.iter().any(is_missed) {
+        if silence >= isolation_timeout(&cx.config.detector)
+            && cx.members.iter().any(is_unreachable)
+        {
             self.is_cut_off = true;
             cx.event(Event::CutOff);
             // The others may be at new addresses.
@@ -99,8 +101,8 @@ impl Contacts {
             return;
         }
         let token = Token(cx.rng.random());
-        self.doubted = Some(token);
-        for to in cx.members.neighbours(cx.me.hash) {
+        self.isolation_probe = Some(token);
+        for to in cx.members.neighbours(cx.local.hash) {
             cx.send_to(to, Body::Echo(token.into()));
         }
     }
@@ -113,17 +115,17 @@ impl Contacts {
         if self.is_reach_known || !is_needed || cx.members.up() == 0 {
             return;
         }
-        if cx.me.is_reached {
+        if cx.local.is_reached {
             self.is_reach_known = true;
             return;
         }
         let since = *self.unreached_since.get_or_insert(cx.now);
-        if cx.now.saturating_since(since) < UNREACHED_FOR {
+        if cx.now.saturating_since(since) < UNREACHED_TIMEOUT {
             return;
         }
         self.is_reach_known = true;
-        if let Some(advertised) = cx.me.endpoints.all().next() {
-            cx.event(Event::Unreached { advertised, observed: cx.me.observed });
+        if let Some(advertised) = cx.local.endpoints.all().next() {
+            cx.event(Event::Unreached { advertised, observed: cx.local.observed });
         }
     }
 
@@ -145,29 +147,29 @@ impl Contacts {
         cx.output(Output::Contacts(Answering { members, until: now + window / 2 }));
 
         let token = Token(cx.rng.random());
-        self.asked.push_back((token, now));
-        if self.asked.len() > TURNS as usize {
-            self.asked.pop_front();
+        self.probes.push_back((token, now));
+        if self.probes.len() > PROBES_PER_WINDOW as usize {
+            self.probes.pop_front();
         }
         let up = cx.members.iter().filter(|entry| entry.is_up());
-        for entry in up.take(MAX_CONTACTS_FOLLOWED) {
+        for entry in up.take(MAX_TRACKED_MEMBERS) {
             if let Some(contact) = self.members.get(&entry.id().index)
-                && now.saturating_since(contact.last) < window / TURNS * 2
+                && now.saturating_since(contact.last) < window / PROBES_PER_WINDOW * 2
             {
                 // It has answered the last Echo.
                 continue;
             }
             cx.send_to(entry.id(), Body::Echo(token.into()));
         }
-        cx.timers.set(Timer::Contacts, now + window / TURNS);
+        cx.timers.set(Timer::Quorum, now + window / PROBES_PER_WINDOW);
     }
 
     /// A process has answered an Echo, perhaps one of these.
-    pub(crate) fn take_echo_reply(&mut self, peer: &Peer, token: Token, cx: &mut Context<'_>) {
-        if self.doubted == Some(token) {
+    pub(crate) fn handle_echo_reply(&mut self, peer: &Peer, token: Token, cx: &mut Context<'_>) {
+        if self.isolation_probe == Some(token) {
             self.answered(cx);
         }
-        let Some(&(_, sent)) = self.asked.iter().find(|(asked, _)| *asked == token) else {
+        let Some(&(_, sent)) = self.probes.iter().find(|(probes, _)| *probes == token) else {
             return;
         };
         let Some(member) = cx.members.in_session(peer.hash, peer.session) else { return };
@@ -178,7 +180,7 @@ impl Contacts {
 }
 
 /// Returns whether a member is silent and should not be. One that has left or crashed is not missed.
-fn is_missed(entry: &Entry) -> bool {
+fn is_unreachable(entry: &Entry) -> bool {
     match entry.state() {
         MemberState::Suspect => true,
         MemberState::Down => entry.status.evidence == Evidence::Silence,

@@ -20,7 +20,7 @@ pub enum Input<'a> {
         /// The payload. The node rejects it if it is longer than [`MAX_DATAGRAM`](crate::MAX_DATAGRAM) bytes.
         bytes: &'a [u8],
     },
-    /// The host of a member says that no process listens where a question was sent: an ICMP "port unreachable".
+    /// The host of a member says that no process listens where a probe was sent: an ICMP "port unreachable".
     Refused(Question),
     /// The kernel of a member's host has answered [`Output::AskKernel`].
     KernelAnswered(Question),

@@ -97,7 +97,7 @@ pub enum Output {
         /// The reason if the record has not changed.
         result: Result<(), RecordError>,
     },
-    /// A message for the readers on this node, or the news that messages are missing. This node's own messages are among
+    /// A message for the readers on this node, or the notice that messages are missing. This node's own messages are among
     /// them.
     Received(Received),
     /// The answer to [`Command::Publish`](crate::Command::Publish). It comes when two members have the message, or one after a second.

@@ -19,14 +19,14 @@ const HELLO_WAITS_MS: [u64; 5] = [200, 300, 500, 1000, 1000];
 /// The same for a seed. If its host is overloaded, it may need seconds to answer, and each further Hello makes it slower.
 const SEED_WAITS_MS: [u64; 6] = [200, 300, 500, 1000, 2000, 4000];
 /// The same for a member that is missing. The node dials it again soon enough.
-const MISSING_WAITS_MS: [u64; 2] = [200, 300];
+const RECONNECT_WAITS_MS: [u64; 2] = [200, 300];
 /// The waits after each Proof. The last is longer, because the other side may first have to ask an old holder of
 /// this node's name.
 const PROOF_WAITS_MS: [u64; 5] = [200, 300, 500, 1000, 3000];
 /// How often a seed is asked again from a new port, if it leads back to this node or to a known member. It may be a virtual
 /// address in front of several nodes.
-const MAX_ANEW: u8 = 8;
-const MAX_ANEW_IF_KNOWN: u8 = 2;
+const MAX_NEW_PORT_RETRIES: u8 = 8;
+const MAX_NEW_PORT_RETRIES_IF_KNOWN: u8 = 2;
 /// The limit of addresses that are dialled side by side for seeds and missing members.
 pub(super) const MAX_BACKGROUND_ATTEMPTS: usize = 128;
 
@@ -36,16 +36,16 @@ pub(super) struct Attempt {
     /// Where the next datagram goes: the dialled address, and after a HelloAck the one from which that came.
     pub(super) addr: SocketAddr,
     pub(super) wanted_name: Option<NodeName>,
-    pub(super) why: Why,
+    pub(super) dial_reason: DialReason,
     pub(super) stage: Stage,
     pub(super) tries: usize,
     /// How often the address was asked again from a new port.
-    asked_anew: u8,
+    new_port_retries: u8,
 }
 
 /// The reason for a dial.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Why {
+pub(super) enum DialReason {
     Connect(RequestId),
     Seed,
     /// A seed has named the address. `seed` is the attempt that waits meanwhile.
@@ -53,10 +53,10 @@ pub(super) enum Why {
         seed: Nonce,
     },
     /// A member that is down, or has left a short time ago.
-    Missing,
+    Reconnect,
 }
 
-/// The question that is sent until it is answered.
+/// The datagram that is sent until it is answered.
 #[derive(Debug)]
 pub(super) enum Stage {
     Hello,
@@ -74,7 +74,7 @@ pub(crate) enum NextStep {
     /// It asks the peer to let it in: [`Join::prove`].
     Prove,
     /// A newer session of its name is over. It takes a session above that one, and dials again.
-    GoAbove(Session),
+    Supersede(Session),
 }
 
 impl Join {
@@ -83,12 +83,18 @@ impl Join {
         &mut self,
         addr: SocketAddr,
         wanted_name: Option<NodeName>,
-        why: Why,
+        dial_reason: DialReason,
         cx: &mut Context<'_>,
     ) -> Nonce {
         let nonce = Nonce(cx.rng.random());
-        let attempt =
-            Attempt { addr, wanted_name, why, stage: Stage::Hello, tries: 0, asked_anew: 0 };
+        let attempt = Attempt {
+            addr,
+            wanted_name,
+            dial_reason,
+            stage: Stage::Hello,
+            tries: 0,
+            new_port_retries: 0,
+        };
         self.attempts.insert(nonce, attempt);
         self.attempt_due(nonce, cx);
         nonce
@@ -99,7 +105,7 @@ impl Join {
         &mut self,
         addr: SocketAddr,
         wanted_name: Option<NodeName>,
-        why: Why,
+        dial_reason: DialReason,
         cx: &mut Context<'_>,
     ) -> bool {
         if !is_usable(addr) || !cx.allows(addr) {
@@ -110,22 +116,22 @@ impl Join {
             if other.addr == addr {
                 return false;
             }
-            if !matches!(other.why, Why::Connect(_)) {
+            if !matches!(other.dial_reason, DialReason::Connect(_)) {
                 others += 1;
             }
         }
         if others >= MAX_BACKGROUND_ATTEMPTS {
             return false;
         }
-        self.dial(addr, wanted_name, why, cx);
+        self.dial(addr, wanted_name, dial_reason, cx);
         true
     }
 
     /// Dials a member, to compare views.
     pub(crate) fn dial_member(&mut self, addrs: Vec<SocketAddr>, cx: &mut Context<'_>) {
         for addr in addrs {
-            if !cx.me.endpoints.contains(addr) {
-                self.dial_in_background(addr, None, Why::Missing, cx);
+            if !cx.local.endpoints.contains(addr) {
+                self.dial_in_background(addr, None, DialReason::Reconnect, cx);
             }
         }
     }
@@ -151,11 +157,11 @@ impl Join {
     /// Asks an address again, or gives it up.
     pub(crate) fn attempt_due(&mut self, nonce: Nonce, cx: &mut Context<'_>) {
         let Some(attempt) = self.attempts.get_mut(&nonce) else { return };
-        let waits: &[u64] = match (&attempt.stage, attempt.why) {
+        let waits: &[u64] = match (&attempt.stage, attempt.dial_reason) {
             (Stage::Proof { .. }, _) => &PROOF_WAITS_MS,
-            (Stage::Hello, Why::Connect(_)) => &HELLO_WAITS_MS,
-            (Stage::Hello, Why::Seed | Why::Referred { .. }) => &SEED_WAITS_MS,
-            (Stage::Hello, Why::Missing) => &MISSING_WAITS_MS,
+            (Stage::Hello, DialReason::Connect(_)) => &HELLO_WAITS_MS,
+            (Stage::Hello, DialReason::Seed | DialReason::Referred { .. }) => &SEED_WAITS_MS,
+            (Stage::Hello, DialReason::Reconnect) => &RECONNECT_WAITS_MS,
         };
         let Some(&wait) = waits.get(attempt.tries) else {
             return self.end_attempt(nonce, ContactResult::NoAnswer, cx);
@@ -166,7 +172,7 @@ impl Join {
     }
 
     /// A peer has answered a Hello of this node. PROTOCOL.md lists the cases under "Joining".
-    pub(crate) fn take_hello_ack(
+    pub(crate) fn handle_hello_ack(
         &mut self,
         peer: &Peer,
         ack: &HelloAck,
@@ -177,22 +183,22 @@ impl Join {
             return None;
         }
         let addr = attempt.addr;
-        let why = attempt.why;
+        let dial_reason = attempt.dial_reason;
         let wanted_name = attempt.wanted_name.clone();
-        let asked_anew = attempt.asked_anew;
-        let is_own = peer.session == cx.me.session && peer.hash == cx.me.hash;
+        let new_port_retries = attempt.new_port_retries;
+        let is_own = peer.session == cx.local.session && peer.hash == cx.local.hash;
         let is_known = is_own || cx.sender(peer).is_some();
 
         if is_own {
             self.seeds.own_addresses.allow(addr, cx.now);
         }
-        let most_anew = if is_own { MAX_ANEW } else { MAX_ANEW_IF_KNOWN };
-        if why == Why::Seed && is_known && asked_anew < most_anew {
+        let max_retries = if is_own { MAX_NEW_PORT_RETRIES } else { MAX_NEW_PORT_RETRIES_IF_KNOWN };
+        if dial_reason == DialReason::Seed && is_known && new_port_retries < max_retries {
             // Behind a virtual address, another flow may lead to a node that this one does not know.
-            self.ask_anew(ack.nonce, cx);
+            self.retry_from_new_port(ack.nonce, cx);
             return None;
         }
-        if matches!(why, Why::Seed | Why::Connect(_)) {
+        if matches!(dial_reason, DialReason::Seed | DialReason::Connect(_)) {
             cx.output(Output::Answered { addr, is_own });
         }
         if is_own {
@@ -203,16 +209,16 @@ impl Join {
         if let Some(wanted_name) = wanted_name
             && wanted_name != name
         {
-            self.ask_sibling(peer, ack, why, &wanted_name, cx);
+            self.dial_sibling(peer, ack, dial_reason, &wanted_name, cx);
             self.end_attempt(ack.nonce, ContactResult::SomebodyElse(name), cx);
             return None;
         }
         if let Some(known) = ack.known_session
-            && known > cx.me.session
+            && known > cx.local.session
         {
-            return Some(NextStep::GoAbove(known));
+            return Some(NextStep::Supersede(known));
         }
-        if asked_anew == 0 {
+        if new_port_retries == 0 {
             return Some(NextStep::Prove);
         }
         if is_known {
@@ -221,16 +227,16 @@ impl Join {
         }
         // Another node behind the same virtual address. This one dials it where it is itself.
         self.end_attempt(ack.nonce, ContactResult::SomebodyElse(name), cx);
-        for addr in cx.me.candidates(&peer.sender.endpoints) {
-            self.dial_in_background(addr, None, Why::Seed, cx);
+        for addr in cx.local.candidates(&peer.sender.endpoints) {
+            self.dial_in_background(addr, None, DialReason::Seed, cx);
         }
         None
     }
 
     /// Asks a seed again from a new port.
-    fn ask_anew(&mut self, nonce: Nonce, cx: &mut Context<'_>) {
+    fn retry_from_new_port(&mut self, nonce: Nonce, cx: &mut Context<'_>) {
         if let Some(attempt) = self.attempts.get_mut(&nonce) {
-            attempt.asked_anew += 1;
+            attempt.new_port_retries += 1;
         }
         if !self.seeds.may_be_virtual {
             self.seeds.may_be_virtual = true;
@@ -241,10 +247,10 @@ impl Join {
 
     /// Asks a peer that has answered a Hello to let this node in. If the two cannot be members of one cluster, refuses it.
     pub(crate) fn prove(&mut self, peer: &Peer, ack: &HelloAck, cx: &mut Context<'_>) {
-        if let Some(reason) = refusals::reason_against(peer, ack.versions, cx) {
+        if let Some(reason) = refusals::incompatibility(peer, ack.versions, cx) {
             let refusal = refusals::to_wire(&reason, ack.nonce, ack.challenge, cx);
             cx.send(peer.from, peer.session, Body::Refused(refusal));
-            refusals::peer_is_refused(peer.from, reason.clone(), cx);
+            refusals::report_refusal_sent(peer.from, reason.clone(), cx);
             return self.end_attempt(ack.nonce, ContactResult::Refused(reason), cx);
         }
         let was_up = cx.sender(peer).is_some();
@@ -263,7 +269,9 @@ impl Join {
     pub(crate) fn proved_address(&self, peer: &Peer, welcome: &Welcome) -> Option<SocketAddr> {
         let attempt = self.attempts.get(&welcome.nonce)?;
         match &attempt.stage {
-            Stage::Proof { peer: asked, .. } if asked.session == peer.session => Some(attempt.addr),
+            Stage::Proof { peer: dialled, .. } if dialled.session == peer.session => {
+                Some(attempt.addr)
+            }
             _ => None,
         }
     }
@@ -281,7 +289,7 @@ impl Join {
 
     /// The peer that this node asked, or a newcomer that asked this node, refuses. Returns whether the reason is that the key
     /// of this node was revoked.
-    pub(crate) fn take_refusal(
+    pub(crate) fn handle_refusal(
         &mut self,
         peer: &Peer,
         body: &RefusalBody,
@@ -290,7 +298,7 @@ impl Join {
         let reason = refusals::from_wire(body, peer, cx);
         if self.secret.holds(&body.challenge, peer, cx.now) {
             self.was_refused = true;
-            refusals::peer_refuses(peer.from, reason, cx);
+            refusals::report_refusal_received(peer.from, reason, cx);
             return false;
         }
         let Some(attempt) = self.attempts.get(&body.nonce) else { return false };
@@ -298,17 +306,17 @@ impl Join {
         let is_answer = match &attempt.stage {
             // A node with a revoked key gets no HelloAck.
             Stage::Hello => is_key_revoked,
-            Stage::Proof { peer: asked, .. } => asked.session == peer.session,
+            Stage::Proof { peer: dialled, .. } => dialled.session == peer.session,
         };
         if !is_answer {
             return false;
         }
         if let Refusal::NameConflict { holder, .. } = reason {
-            let claimant = cx.me.endpoints.of_family(holder).unwrap_or(peer.from);
-            self.conflicts.tell_user(cx.me.name.clone(), holder, claimant, cx);
+            let claimant = cx.local.endpoints.of_family(holder).unwrap_or(peer.from);
+            self.conflicts.report(cx.local.name.clone(), holder, claimant, cx);
         }
         self.was_refused = true;
-        refusals::peer_refuses(peer.from, reason.clone(), cx);
+        refusals::report_refusal_received(peer.from, reason.clone(), cx);
         self.end_attempt(body.nonce, ContactResult::Refused(reason), cx);
         is_key_revoked
     }
@@ -316,14 +324,14 @@ impl Join {
     fn end_attempt(&mut self, nonce: Nonce, result: ContactResult, cx: &mut Context<'_>) {
         let Some(attempt) = self.attempts.remove(&nonce) else { return };
         cx.timers.clear(Timer::Dial(nonce));
-        match attempt.why {
-            Why::Seed | Why::Missing => {}
-            Why::Referred { seed } => {
+        match attempt.dial_reason {
+            DialReason::Seed | DialReason::Reconnect => {}
+            DialReason::Referred { seed } => {
                 if matches!(result, ContactResult::Joined(_)) {
                     self.joined_by_referral(seed, cx);
                 }
             }
-            Why::Connect(id) => self.request_attempt_ended(id, nonce, &attempt, result, cx),
+            DialReason::Connect(id) => self.request_attempt_ended(id, nonce, &attempt, result, cx),
         }
     }
 }
@@ -338,21 +346,21 @@ impl Attempt {
                 nonce,
                 to,
                 wanted_name: self.wanted_name.clone(),
-                sent_at: cx.me.clock.unix_millis(cx.now),
+                sent_at: cx.local.clock.unix_millis(cx.now),
             },
             Stage::Proof { peer, challenge, .. } => {
                 let proof = Proof { nonce, challenge: *challenge, versions, to };
                 return cx.send(to, peer.session, Body::Proof(proof));
             }
         };
-        if self.asked_anew > 0 {
+        if self.new_port_retries > 0 {
             return send_from_new_socket(to, hello, cx);
         }
         // A NAT or a balancer remembers where the flow from the usual port leads. There may be nobody any more.
-        let may_be_elsewhere = match self.why {
-            Why::Missing => self.tries == 2,
-            Why::Seed => self.tries == 5,
-            Why::Connect(_) | Why::Referred { .. } => false,
+        let may_be_elsewhere = match self.dial_reason {
+            DialReason::Reconnect => self.tries == 2,
+            DialReason::Seed => self.tries == 5,
+            DialReason::Connect(_) | DialReason::Referred { .. } => false,
         };
         if may_be_elsewhere {
             // The node that gets this dials this one. The answer does not count.

@@ -10,12 +10,12 @@ use crate::wire::Body;
 use crate::{Answering, Instant, Output, StopReason};
 
 /// How many members are told, and how many acknowledgements are enough.
-const TOLD: usize = 8;
-const ENOUGH: usize = 3;
+const LEAVE_FANOUT: usize = 8;
+const LEAVE_ACK_THRESHOLD: usize = 3;
 
 /// How often the others are told again, and when the node stops in any case.
-const PERIOD: Duration = Duration::from_millis(150);
-const GIVE_UP: Duration = Duration::from_secs(1);
+const LEAVE_RETRY_INTERVAL: Duration = Duration::from_millis(150);
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(crate) struct Leave {
@@ -26,7 +26,7 @@ pub(crate) struct Leave {
 impl Leave {
     pub(crate) fn start(&mut self, cx: &mut Context<'_>) {
         // From now on this node does not hear what others say, so it must not judge them.
-        for timer in [Timer::Probe, Timer::Detector, Timer::Invented, Timer::Contacts] {
+        for timer in [Timer::Probe, Timer::Verifier, Timer::Unverified, Timer::Quorum] {
             cx.timers.clear(timer);
         }
         // The others may choose a successor from now on.
@@ -37,15 +37,16 @@ impl Leave {
 
     /// Tells members that have not acknowledged it.
     pub(crate) fn due(&self, cx: &mut Context<'_>) {
-        if cx.now - self.since >= GIVE_UP {
+        if cx.now - self.since >= LEAVE_TIMEOUT {
             return cx.act(Action::Stop(StopReason::Left));
         }
         // The members before this one keep lifelines to it. They must know before these end.
-        let up = cx.members.up_after(cx.me.hash).rev();
-        for entry in up.filter(|entry| !self.knows(entry)).take(TOLD) {
+        let up = cx.members.up_after(cx.local.hash).rev();
+        for entry in up.filter(|entry| !self.has_acknowledged(entry)).take(LEAVE_FANOUT) {
             cx.send_to(entry.id(), Body::Leaving);
         }
-        cx.timers.set(Timer::Leave, (cx.now + PERIOD).min(self.since + GIVE_UP));
+        cx.timers
+            .set(Timer::Leave, (cx.now + LEAVE_RETRY_INTERVAL).min(self.since + LEAVE_TIMEOUT));
         self.stop_if_known(cx);
     }
 
@@ -56,14 +57,15 @@ impl Leave {
 
     /// Stops if enough members know, or if nobody is left to be told. Those who leave too do not count.
     pub(crate) fn stop_if_known(&self, cx: &mut Context<'_>) {
-        let told = cx.members.iter().filter(|entry| entry.is_up() && self.knows(entry)).count();
-        if told >= ENOUGH || told >= cx.members.up() {
+        let acknowledged =
+            cx.members.iter().filter(|entry| entry.is_up() && self.has_acknowledged(entry)).count();
+        if acknowledged >= LEAVE_ACK_THRESHOLD || acknowledged >= cx.members.up() {
             cx.act(Action::Stop(StopReason::Left));
         }
     }
 
     /// Returns whether a member has acknowledged that this node leaves.
-    fn knows(&self, entry: &Entry) -> bool {
+    fn has_acknowledged(&self, entry: &Entry) -> bool {
         self.acknowledged.contains(&entry.hash())
     }
 }

@@ -18,25 +18,25 @@ use crate::wire::{Body, Notice, Token, Update};
 use crate::{Event, Instant, MemberState, NodeName, Refusal, Session, StopReason, Usage};
 
 /// The holder is asked three times, and has to answer within half a second.
-const QUESTIONS: u8 = 3;
-const QUESTION_PERIOD: Duration = Duration::from_millis(166);
+const HOLDER_PROBES: u8 = 3;
+const HOLDER_PROBE_INTERVAL: Duration = Duration::from_millis(166);
 
 /// How long another process must answer under this node's own name before this node stops. A faulty
 /// member can make up such a process, but rarely for this time.
 const NAME_LOST_AFTER: Duration = Duration::from_secs(10);
 
-/// How many rounds of questions in a row may stay unanswered by a process that has answered before. One that never
+/// How many rounds of probes in a row may stay unanswered by a process that has answered before. One that never
 /// answers has a single round.
-const MAX_MISSED: u8 = 3;
+const MAX_MISSED_ROUNDS: u8 = 3;
 
 /// If another process claims the name of this node, how often the node tells others its address, and how long they distrust that
 /// address.
-const TELL_OTHERS: Duration = Duration::from_secs(1);
-const IMPOSTOR_FOR: Duration = Duration::from_secs(60);
+const RIVAL_NOTICE_INTERVAL: Duration = Duration::from_secs(1);
+const IMPOSTOR_LIFETIME: Duration = Duration::from_secs(60);
 
 /// After this time it tells all members, up to this number.
-const TELL_ALL_AFTER: Duration = Duration::from_secs(3);
-const MAX_TOLD: usize = 1_024;
+const NOTIFY_ALL_AFTER: Duration = Duration::from_secs(3);
+const MAX_NOTIFIED: usize = 1_024;
 
 /// How often a conflict about the same name is reported.
 const REPORT_PERIOD: Duration = Duration::from_secs(10);
@@ -48,7 +48,7 @@ pub(super) struct Conflicts {
     pub(super) open: BTreeMap<NameHash, Conflict>,
     reported: OncePer<NameHash>,
     /// When this node last told others who claims its name.
-    told_others: Instant,
+    rival_notified_at: Instant,
     /// Addresses that claim the names of several nodes, and when that was found out.
     impostors: BTreeMap<SocketAddr, Instant>,
 }
@@ -59,7 +59,7 @@ pub(super) struct Conflict {
     name: NodeName,
     process: Process,
     token: Token,
-    questions: u8,
+    probes_sent: u8,
     claimant: Claimant,
 }
 
@@ -79,21 +79,21 @@ enum Claimant {
     /// Another member reports a newer session.
     Report(Box<Update>),
     /// This node itself. The process that is asked has a newer session.
-    ThisNode(Namesake),
+    ThisNode(Rival),
 }
 
 /// Another process with the name of this node.
 #[derive(Clone, Copy, Debug, Default)]
-struct Namesake {
+struct Rival {
     /// When it first answered.
     answered_since: Option<Instant>,
-    /// How many rounds of questions in a row have had no answer.
+    /// How many rounds of probes in a row have had no answer.
     missed: u8,
 }
 
 /// The process that gets a name. Another one had it, was asked, and does not answer.
 #[derive(Debug)]
-pub(crate) enum NameGoesTo {
+pub(crate) enum NameWinner {
     Newcomer(Newcomer),
     /// The process that another member has reported.
     Reported(Update),
@@ -108,7 +108,7 @@ impl Conflicts {
         Self {
             open: BTreeMap::new(),
             reported: OncePer::new(REPORT_PERIOD, MAX_CONFLICTS),
-            told_others: Instant::from_nanos(0),
+            rival_notified_at: Instant::from_nanos(0),
             impostors: BTreeMap::new(),
         }
     }
@@ -125,7 +125,7 @@ impl Conflicts {
     fn is_impostor(&self, process: &Process, now: Instant) -> bool {
         for addr in &process.addrs {
             if let Some(found_at) = self.impostors.get(addr)
-                && now.saturating_since(*found_at) < IMPOSTOR_FOR
+                && now.saturating_since(*found_at) < IMPOSTOR_LIFETIME
             {
                 return true;
             }
@@ -134,7 +134,7 @@ impl Conflicts {
     }
 
     /// Tells the user of a conflict, at most once in [`REPORT_PERIOD`] for each name.
-    pub(super) fn tell_user(
+    pub(super) fn report(
         &mut self,
         name: NodeName,
         holder: SocketAddr,
@@ -142,24 +142,24 @@ impl Conflicts {
         cx: &mut Context<'_>,
     ) {
         if self.reported.allow(NameHash::of(&name), cx.now) {
-            let ours = name == cx.me.name;
+            let ours = name == cx.local.name;
             cx.event(Event::NameConflict { name, holder, claimant, ours });
         }
     }
 
     /// Tells the neighbours of this node from which address another process claims its name. If that has gone on since
-    /// [`TELL_ALL_AFTER`], tells all members.
-    fn tell_others(&mut self, addr: SocketAddr, since: Instant, cx: &mut Context<'_>) {
-        if cx.now.saturating_since(self.told_others) < TELL_OTHERS {
+    /// [`NOTIFY_ALL_AFTER`], tells all members.
+    fn notify_of_rival(&mut self, addr: SocketAddr, since: Instant, cx: &mut Context<'_>) {
+        if cx.now.saturating_since(self.rival_notified_at) < RIVAL_NOTICE_INTERVAL {
             return;
         }
-        self.told_others = cx.now;
-        let receivers = if cx.now.saturating_since(since) < TELL_ALL_AFTER {
-            cx.members.neighbours(cx.me.hash)
+        self.rival_notified_at = cx.now;
+        let receivers = if cx.now.saturating_since(since) < NOTIFY_ALL_AFTER {
+            cx.members.neighbours(cx.local.hash)
         } else {
             // If few names are claimed, their nodes are rarely neighbours.
             let up = cx.members.iter().filter(|entry| entry.is_up());
-            up.take(MAX_TOLD).map(Entry::id).collect()
+            up.take(MAX_NOTIFIED).map(Entry::id).collect()
         };
         for to in receivers {
             cx.send_to(to, Body::Notice(Notice::Rival { addr }));
@@ -171,7 +171,7 @@ impl Join {
     /// A newcomer wants a name that is up. It gets the name if the holder does not answer.
     pub(super) fn dispute_newcomer(&mut self, newcomer: Newcomer, cx: &mut Context<'_>) {
         let name = newcomer.peer.sender.name.clone();
-        self.ask_holder(name, Claimant::Newcomer(Box::new(newcomer)), cx);
+        self.probe_holder(name, Claimant::Newcomer(Box::new(newcomer)), cx);
     }
 
     /// Others know a newer session of a name that this node holds up.
@@ -185,19 +185,19 @@ impl Join {
             return;
         }
         let claimant = Claimant::Report(Box::new(update.clone()));
-        self.ask_holder(update.name.clone(), claimant, cx);
+        self.probe_holder(update.name.clone(), claimant, cx);
     }
 
-    fn ask_holder(&mut self, name: NodeName, claimant: Claimant, cx: &mut Context<'_>) {
+    fn probe_holder(&mut self, name: NodeName, claimant: Claimant, cx: &mut Context<'_>) {
         let Some(entry) = cx.members.find(NameHash::of(&name)) else { return };
         // It may have moved a moment ago, so it is asked wherever it may be.
-        let process = Process { session: entry.id().session, addrs: cx.where_to_dial(entry) };
+        let process = Process { session: entry.id().session, addrs: cx.dial_addresses(entry) };
         self.open_conflict(name, process, claimant, cx);
     }
 
     /// Another process tells this node something about the node's own name. Returns a newer session of it that is over. The
     /// node takes one above that.
-    pub(crate) fn take_notice(
+    pub(crate) fn handle_notice(
         &mut self,
         peer: &Peer,
         notice: Notice,
@@ -206,16 +206,16 @@ impl Join {
         match notice {
             Notice::Superseded { session } => return Some(session),
             Notice::Conflict { session, holder } => {
-                if session > cx.me.session {
+                if session > cx.local.session {
                     let process = Process { session, addrs: cx.restrict(holder).all().collect() };
-                    let claimant = Claimant::ThisNode(Namesake::default());
-                    self.open_conflict(cx.me.name.clone(), process, claimant, cx);
+                    let claimant = Claimant::ThisNode(Rival::default());
+                    self.open_conflict(cx.local.name.clone(), process, claimant, cx);
                 }
             }
-            Notice::Rival { addr } => self.take_rival(peer, addr, cx),
+            Notice::Rival { addr } => self.handle_rival(peer, addr, cx),
             Notice::Claimed { claimant } => {
-                let holder = cx.me.endpoints.of_family(claimant).unwrap_or(peer.from);
-                self.conflicts.tell_user(cx.me.name.clone(), holder, claimant, cx);
+                let holder = cx.local.endpoints.of_family(claimant).unwrap_or(peer.from);
+                self.conflicts.report(cx.local.name.clone(), holder, claimant, cx);
             }
         }
         None
@@ -223,13 +223,13 @@ impl Join {
 
     /// The name of another node is claimed from this address. One socket has one name, so if it also claims the name of this
     /// node, its process is faulty.
-    fn take_rival(&mut self, peer: &Peer, addr: SocketAddr, cx: &Context<'_>) {
-        let Some(conflict) = self.conflicts.open.get(&cx.me.hash) else { return };
-        if peer.hash == cx.me.hash || !conflict.process.addrs.contains(&addr) {
+    fn handle_rival(&mut self, peer: &Peer, addr: SocketAddr, cx: &Context<'_>) {
+        let Some(conflict) = self.conflicts.open.get(&cx.local.hash) else { return };
+        if peer.hash == cx.local.hash || !conflict.process.addrs.contains(&addr) {
             return;
         }
         let impostors = &mut self.conflicts.impostors;
-        impostors.retain(|_, found_at| cx.now.saturating_since(*found_at) < IMPOSTOR_FOR);
+        impostors.retain(|_, found_at| cx.now.saturating_since(*found_at) < IMPOSTOR_LIFETIME);
         if impostors.len() < MAX_CONFLICTS {
             impostors.insert(addr, cx.now);
         }
@@ -253,37 +253,37 @@ impl Join {
             return;
         }
         let token = Token(cx.rng.random());
-        open.insert(hash, Conflict { name, process, token, questions: 0, claimant });
-        self.ask(hash, cx);
+        open.insert(hash, Conflict { name, process, token, probes_sent: 0, claimant });
+        self.probe(hash, cx);
     }
 
-    fn ask(&mut self, hash: NameHash, cx: &mut Context<'_>) {
+    fn probe(&mut self, hash: NameHash, cx: &mut Context<'_>) {
         let Some(conflict) = self.conflicts.open.get_mut(&hash) else { return };
-        conflict.questions += 1;
+        conflict.probes_sent += 1;
         for &addr in &conflict.process.addrs {
             cx.send(addr, conflict.process.session, Body::Echo(conflict.token.into()));
         }
-        cx.timers.set(Timer::Conflict(hash), cx.now + QUESTION_PERIOD);
+        cx.timers.set(Timer::Conflict(hash), cx.now + HOLDER_PROBE_INTERVAL);
     }
 
-    /// Asks the process of a conflict again. If it has not answered any question, ends the conflict, and returns who gets the
+    /// Asks the process of a conflict again. If it has not answered any probe, ends the conflict, and returns who gets the
     /// name.
     pub(crate) fn conflict_due(
         &mut self,
         hash: NameHash,
         cx: &mut Context<'_>,
-    ) -> Option<NameGoesTo> {
-        if self.conflicts.open.get(&hash)?.questions < QUESTIONS {
-            self.ask(hash, cx);
+    ) -> Option<NameWinner> {
+        if self.conflicts.open.get(&hash)?.probes_sent < HOLDER_PROBES {
+            self.probe(hash, cx);
             return None;
         }
         let Conflict { name, process, claimant, .. } = self.conflicts.open.remove(&hash)?;
         let winner = match claimant {
-            Claimant::ThisNode(namesake) => {
-                return self.namesake_is_silent(name, process, namesake, cx);
+            Claimant::ThisNode(rival) => {
+                return self.rival_is_silent(name, process, rival, cx);
             }
-            Claimant::Newcomer(newcomer) => NameGoesTo::Newcomer(*newcomer),
-            Claimant::Report(update) => NameGoesTo::Reported(*update),
+            Claimant::Newcomer(newcomer) => NameWinner::Newcomer(*newcomer),
+            Claimant::Report(update) => NameWinner::Reported(*update),
         };
         // If the holder has another session by now, somebody else has settled the conflict.
         let holder = cx.members.in_session(hash, process.session)?;
@@ -308,7 +308,7 @@ impl Join {
         let Some(&holder) = process.addrs.first() else { return };
         let is_settled = cx.members.in_session(peer.hash, process.session).is_none();
         match claimant {
-            Claimant::ThisNode(namesake) => self.namesake_answered(name, process, namesake, cx),
+            Claimant::ThisNode(rival) => self.rival_answered(name, process, rival, cx),
             // The holder has another session by now, so somebody else has settled the conflict.
             _ if is_settled => {}
             Claimant::Newcomer(newcomer) => {
@@ -326,47 +326,47 @@ impl Join {
     }
 
     /// Another process with this node's own name, and a newer session, has answered. If it goes on so, this node stops.
-    fn namesake_answered(
+    fn rival_answered(
         &mut self,
         name: NodeName,
         process: Process,
-        namesake: Namesake,
+        rival: Rival,
         cx: &mut Context<'_>,
     ) {
         if self.conflicts.is_impostor(&process, cx.now) {
             return;
         }
-        let since = namesake.answered_since.unwrap_or(cx.now);
+        let since = rival.answered_since.unwrap_or(cx.now);
         if cx.now - since >= NAME_LOST_AFTER {
             return cx.act(Action::Stop(StopReason::NameConflict));
         }
-        self.ask_namesake_again(name, process, since, 0, cx);
+        self.probe_rival_again(name, process, since, 0, cx);
     }
 
     /// Another process with this node's own name, and a newer session, has not answered. If it never does, or not any more,
     /// this node gets the name.
-    fn namesake_is_silent(
+    fn rival_is_silent(
         &mut self,
         name: NodeName,
         process: Process,
-        namesake: Namesake,
+        rival: Rival,
         cx: &mut Context<'_>,
-    ) -> Option<NameGoesTo> {
+    ) -> Option<NameWinner> {
         if self.conflicts.is_impostor(&process, cx.now) {
             return None;
         }
-        let missed = namesake.missed + 1;
-        match namesake.answered_since {
-            Some(since) if missed <= MAX_MISSED => {
-                self.ask_namesake_again(name, process, since, missed, cx);
+        let missed = rival.missed + 1;
+        match rival.answered_since {
+            Some(since) if missed <= MAX_MISSED_ROUNDS => {
+                self.probe_rival_again(name, process, since, missed, cx);
                 None
             }
-            _ => Some(NameGoesTo::ThisNode { above: process.session }),
+            _ => Some(NameWinner::ThisNode { above: process.session }),
         }
     }
 
-    /// Tells others who claims the name of this node, and begins another round of questions.
-    fn ask_namesake_again(
+    /// Tells others who claims the name of this node, and begins another round of probes.
+    fn probe_rival_again(
         &mut self,
         name: NodeName,
         process: Process,
@@ -375,13 +375,13 @@ impl Join {
         cx: &mut Context<'_>,
     ) {
         if let Some(&addr) = process.addrs.first() {
-            self.conflicts.tell_user(name.clone(), addr, cx.me.address_for(addr), cx);
-            self.conflicts.tell_others(addr, since, cx);
+            self.conflicts.report(name.clone(), addr, cx.local.address_for(addr), cx);
+            self.conflicts.notify_of_rival(addr, since, cx);
         }
         let token = Token(cx.rng.random());
-        let claimant = Claimant::ThisNode(Namesake { answered_since: Some(since), missed });
-        let conflict = Conflict { name, process, token, questions: 0, claimant };
-        self.conflicts.open.insert(cx.me.hash, conflict);
-        cx.timers.set(Timer::Conflict(cx.me.hash), cx.now + QUESTION_PERIOD);
+        let claimant = Claimant::ThisNode(Rival { answered_since: Some(since), missed });
+        let conflict = Conflict { name, process, token, probes_sent: 0, claimant };
+        self.conflicts.open.insert(cx.local.hash, conflict);
+        cx.timers.set(Timer::Conflict(cx.local.hash), cx.now + HOLDER_PROBE_INTERVAL);
     }
 }

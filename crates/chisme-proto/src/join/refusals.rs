@@ -8,7 +8,7 @@ use crate::wire::{Challenge, Nonce, RefusalBody};
 use crate::{Event, Refusal, VersionRange};
 
 /// Returns why this node cannot have a peer as a member. The dialling node and the dialled one both check this.
-pub(super) fn reason_against(
+pub(super) fn incompatibility(
     peer: &Peer,
     theirs: VersionRange,
     cx: &Context<'_>,
@@ -18,16 +18,16 @@ pub(super) fn reason_against(
     if ours.common(theirs).is_none() {
         return Some(Refusal::Version { by, theirs, ours });
     }
-    if cx.is_too_far(peer.session) {
+    if cx.is_too_far_ahead(peer.session) {
         return Some(Refusal::SessionTooFar { name: by });
     }
     let theirs = by.kind();
-    let ours = cx.me.name.kind();
+    let ours = cx.local.name.kind();
     if theirs != ours {
         return Some(Refusal::NameKind { by, theirs, ours });
     }
     if !has_room_for(peer, cx) {
-        return Some(Refusal::Full { by: cx.me.name.clone() });
+        return Some(Refusal::Full { by: cx.local.name.clone() });
     }
     None
 }
@@ -45,11 +45,11 @@ fn has_room_for(peer: &Peer, cx: &Context<'_>) -> bool {
 /// Returns why this node rejects a newcomer, apart from conflicts with other members about its name.
 pub(super) fn refusal_for(newcomer: &Newcomer, cx: &Context<'_>) -> Option<Refusal> {
     let Newcomer { peer, proof } = newcomer;
-    if peer.hash == cx.me.hash {
-        let holder = cx.me.endpoints.of_family(peer.from).unwrap_or(proof.to);
-        return Some(Refusal::NameConflict { name: cx.me.name.clone(), holder });
+    if peer.hash == cx.local.hash {
+        let holder = cx.local.endpoints.of_family(peer.from).unwrap_or(proof.to);
+        return Some(Refusal::NameConflict { name: cx.local.name.clone(), holder });
     }
-    reason_against(peer, proof.versions, cx)
+    incompatibility(peer, proof.versions, cx)
 }
 
 /// Returns a refusal as it travels. The peer believes it because of the nonce or the challenge.
@@ -74,7 +74,7 @@ pub(super) fn to_wire(
 /// Returns why a peer refuses this node.
 pub(super) fn from_wire(body: &RefusalBody, peer: &Peer, cx: &Context<'_>) -> Refusal {
     let by = peer.sender.name.clone();
-    let name = cx.me.name.clone();
+    let name = cx.local.name.clone();
     match body.code {
         RefusalBody::VERSION => {
             Refusal::Version { by, theirs: body.versions, ours: cx.config.versions }
@@ -91,7 +91,7 @@ pub(super) fn from_wire(body: &RefusalBody, peer: &Peer, cx: &Context<'_>) -> Re
 }
 
 /// This node refuses a peer. Counts that, and tells the user.
-pub(super) fn peer_is_refused(peer: SocketAddr, reason: Refusal, cx: &mut Context<'_>) {
+pub(super) fn report_refusal_sent(peer: SocketAddr, reason: Refusal, cx: &mut Context<'_>) {
     cx.counters.refusals += 1;
     if matches!(reason, Refusal::Full { .. }) {
         cx.counters.members_turned_away += 1;
@@ -100,7 +100,7 @@ pub(super) fn peer_is_refused(peer: SocketAddr, reason: Refusal, cx: &mut Contex
 }
 
 /// A peer refuses this node. Counts that, and tells the user.
-pub(super) fn peer_refuses(peer: SocketAddr, reason: Refusal, cx: &mut Context<'_>) {
+pub(super) fn report_refusal_received(peer: SocketAddr, reason: Refusal, cx: &mut Context<'_>) {
     cx.counters.refusals += 1;
     cx.event(Event::Refused { peer, by_peer: true, reason });
 }

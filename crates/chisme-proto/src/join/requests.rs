@@ -7,7 +7,7 @@ use std::time::Duration;
 use rand::RngExt;
 
 use super::Join;
-use super::dial::{Attempt, Why};
+use super::dial::{Attempt, DialReason};
 use crate::context::{Context, Timer};
 use crate::membership::Peer;
 use crate::types::{Id, NameHash, canonical, is_usable};
@@ -27,14 +27,14 @@ const PING_PERIOD: Duration = Duration::from_millis(333);
 #[derive(Debug)]
 pub(super) struct ConnectRequest {
     /// One for each contact, in the order given.
-    lines: Vec<Line>,
+    reports: Vec<PendingReport>,
     /// The attempts under way, and the places of the lines that they will fill.
     waiting: BTreeMap<Nonce, usize>,
 }
 
 /// The report about one contact. If the request ends before the contact has answered, the line stays empty.
 #[derive(Debug)]
-struct Line {
+struct PendingReport {
     addr: SocketAddr,
     result: Option<ContactResult>,
 }
@@ -51,7 +51,7 @@ pub(super) struct PingRequest {
 impl Join {
     /// Dials contacts of the embedder. Answers with [`Output::Connected`].
     pub(crate) fn connect(&mut self, id: RequestId, contacts: Vec<Contact>, cx: &mut Context<'_>) {
-        let mut request = ConnectRequest { lines: Vec::new(), waiting: BTreeMap::new() };
+        let mut request = ConnectRequest { reports: Vec::new(), waiting: BTreeMap::new() };
         let has_room = self.requests.len() < MAX_REQUESTS;
         for (place, contact) in contacts.into_iter().enumerate() {
             let addr = canonical(contact.addr);
@@ -61,42 +61,42 @@ impl Join {
             } else if !has_room || place >= MAX_CONTACTS || !is_usable(addr) {
                 result = Some(ContactResult::NoAnswer);
             } else {
-                let nonce = self.dial(addr, contact.wanted_name, Why::Connect(id), cx);
+                let nonce = self.dial(addr, contact.wanted_name, DialReason::Connect(id), cx);
                 request.waiting.insert(nonce, place);
             }
-            request.lines.push(Line { addr, result });
+            request.reports.push(PendingReport { addr, result });
         }
         self.requests.insert(id, request);
         self.finish_request(id, cx);
     }
 
     /// The node that this node looks for lives on the same host as `peer`, behind another port.
-    pub(super) fn ask_sibling(
+    pub(super) fn dial_sibling(
         &mut self,
         peer: &Peer,
         ack: &HelloAck,
-        why: Why,
+        dial_reason: DialReason,
         wanted_name: &NodeName,
         cx: &mut Context<'_>,
     ) {
         let Some(port) = ack.sibling_port else { return };
         let addr = SocketAddr::new(peer.from.ip(), port);
-        let Why::Connect(id) = why else {
-            self.dial_in_background(addr, Some(wanted_name.clone()), why, cx);
+        let DialReason::Connect(id) = dial_reason else {
+            self.dial_in_background(addr, Some(wanted_name.clone()), dial_reason, cx);
             return;
         };
         let Some(request) = self.requests.get(&id) else { return };
-        if request.lines.len() >= MAX_CONTACTS {
+        if request.reports.len() >= MAX_CONTACTS {
             return;
         }
-        let is_tried = request.lines.iter().any(|line| line.addr == addr);
+        let is_tried = request.reports.iter().any(|line| line.addr == addr);
         if is_tried || self.attempts.values().any(|attempt| attempt.addr == addr) {
             return;
         }
-        let nonce = self.dial(addr, Some(wanted_name.clone()), why, cx);
+        let nonce = self.dial(addr, Some(wanted_name.clone()), dial_reason, cx);
         if let Some(request) = self.requests.get_mut(&id) {
-            request.waiting.insert(nonce, request.lines.len());
-            request.lines.push(Line { addr, result: None });
+            request.waiting.insert(nonce, request.reports.len());
+            request.reports.push(PendingReport { addr, result: None });
         }
     }
 
@@ -112,7 +112,7 @@ impl Join {
         let is_found = matches!(result, ContactResult::Joined(_) | ContactResult::AlreadyKnown(_));
         let Some(request) = self.requests.get_mut(&id) else { return };
         if let Some(line) = request.waiting.remove(&nonce) {
-            request.lines[line].result = Some(result);
+            request.reports[line].result = Some(result);
         }
         // The node that the caller looked for is found. The other attempts end.
         if is_found && attempt.wanted_name.is_some() {
@@ -132,7 +132,7 @@ impl Join {
         }
         let Some(request) = self.requests.remove(&id) else { return };
         let mut report = Vec::new();
-        for Line { addr, result } in request.lines {
+        for PendingReport { addr, result } in request.reports {
             if let Some(result) = result {
                 report.push(ContactReport { addr, result });
             }
@@ -167,16 +167,16 @@ impl Join {
         // A search of the path before the ping would count as part of the round trip.
         let addrs = match entry.path() {
             Some(path) => vec![path],
-            None => cx.me.candidates(&entry.endpoints()),
+            None => cx.local.candidates(&entry.endpoints()),
         };
         for addr in addrs {
             cx.send(addr, ping.id.session, Body::Echo(ping.token.into()));
         }
     }
 
-    /// A process has answered an Echo: a ping of the embedder, or a question to the holder of a name. Returns the
+    /// A process has answered an Echo: a ping of the embedder, or a probe to the holder of a name. Returns the
     /// member and the round trip of a ping if they are certain: a late answer to an earlier try looks short.
-    pub(crate) fn take_echo_reply(
+    pub(crate) fn handle_echo_reply(
         &mut self,
         peer: &Peer,
         token: Token,

@@ -1,4 +1,4 @@
-//! Where a member is: the addresses that it names, and those at which this node has met it.
+//! The addresses of a member: those that it advertises, its validated path, and its last source address.
 //!
 //! A member table may have 10,000 entries, and most members have one IPv4 address, at which they answer. Then this takes
 //! 16 bytes instead of 280.
@@ -9,31 +9,31 @@ use crate::{Endpoints, Instant};
 
 /// The addresses of a member, as the member table stores them.
 #[derive(Clone, Debug)]
-pub(super) enum Whereabouts {
+pub(super) enum Addresses {
     /// The member names one IPv4 address.
     Simple {
         named: SocketAddrV4,
         /// Whether that is its path, and users know it.
         is_path: bool,
     },
-    Other(Box<Addresses>),
+    Other(Box<AddressSet>),
 }
 
 /// The addresses of a member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Addresses {
+pub(super) struct AddressSet {
     /// Those that the member names.
     pub(super) endpoints: Endpoints,
     /// The address at which this process has answered this node last. Others do not hear of it.
     pub(super) path: Option<SocketAddr>,
     /// The path that users know. A new one takes a moment to get there.
-    pub(super) told_path: Option<SocketAddr>,
+    pub(super) published_path: Option<SocketAddr>,
     /// The last other address from which a datagram of this process came, and when.
     pub(super) seen: Option<(SocketAddr, Instant)>,
 }
 
-impl From<Addresses> for Whereabouts {
-    fn from(all: Addresses) -> Self {
+impl From<AddressSet> for Addresses {
+    fn from(all: AddressSet) -> Self {
         if let Some(named) = all.endpoints.v4 {
             for is_path in [false, true] {
                 if simple(named, is_path) == all {
@@ -45,15 +45,15 @@ impl From<Addresses> for Whereabouts {
     }
 }
 
-/// Returns the addresses for which [`Whereabouts::Simple`] stands.
-fn simple(named: SocketAddrV4, is_path: bool) -> Addresses {
+/// Returns the addresses for which [`Addresses::Simple`] stands.
+fn simple(named: SocketAddrV4, is_path: bool) -> AddressSet {
     let named = SocketAddr::V4(named);
     let path = if is_path { Some(named) } else { None };
-    Addresses { endpoints: Endpoints::one(named), path, told_path: path, seen: None }
+    AddressSet { endpoints: Endpoints::one(named), path, published_path: path, seen: None }
 }
 
-impl Whereabouts {
-    pub(super) fn all(&self) -> Addresses {
+impl Addresses {
+    pub(super) fn all(&self) -> AddressSet {
         match self {
             Self::Simple { named, is_path } => simple(*named, *is_path),
             Self::Other(all) => **all,
@@ -75,10 +75,10 @@ impl Whereabouts {
         }
     }
 
-    pub(super) fn told_path(&self) -> Option<SocketAddr> {
+    pub(super) fn published_path(&self) -> Option<SocketAddr> {
         match self {
             Self::Simple { .. } => self.path(),
-            Self::Other(all) => all.told_path,
+            Self::Other(all) => all.published_path,
         }
     }
 }
@@ -96,11 +96,11 @@ mod tests {
         let mut simple = 0;
         for endpoints in [Endpoints::default(), Endpoints::one(v4), both] {
             for path in [None, Some(v4), Some(other)] {
-                for told_path in [None, Some(v4)] {
+                for published_path in [None, Some(v4)] {
                     for seen in [None, Some((other, Instant::from_nanos(7)))] {
-                        let all = Addresses { endpoints, path, told_path, seen };
-                        let stored = Whereabouts::from(all);
-                        simple += usize::from(matches!(stored, Whereabouts::Simple { .. }));
+                        let all = AddressSet { endpoints, path, published_path, seen };
+                        let stored = Addresses::from(all);
+                        simple += usize::from(matches!(stored, Addresses::Simple { .. }));
                         assert_eq!(stored.all(), all);
                         assert_eq!((stored.endpoints(), stored.path()), (endpoints, path));
                     }
@@ -108,6 +108,6 @@ mod tests {
             }
         }
         assert_eq!(simple, 2);
-        assert_eq!(size_of::<Whereabouts>(), 16);
+        assert_eq!(size_of::<Addresses>(), 16);
     }
 }

@@ -9,22 +9,22 @@ use crate::Instant;
 use crate::limit::{Rate, TokenBucket};
 
 /// Churn is high if there are more joins and leaves than this.
-const USUAL: Rate = Rate { per_second: 1, burst: 128 };
+const NORMAL_CHURN_RATE: Rate = Rate { per_second: 1, burst: 128 };
 
 /// In a smaller cluster, changes cost so little that churn is never high.
-const FEWEST_MEMBERS: usize = 64;
+const MIN_MEMBERS_FOR_CHURN: usize = 64;
 
 /// How long it then counts as high. That is longer than the longest pause of forwarding.
-const LASTS: Duration = Duration::from_secs(3);
+const HIGH_CHURN_DURATION: Duration = Duration::from_secs(3);
 
 /// How long high churn may last before this node slows down. Hundreds of nodes that start together need less time.
 const SLOWS_DOWN_AFTER: Duration = Duration::from_secs(5);
 
 /// A timer that fires at least this late shows that the host is overloaded.
-const LATE: Duration = Duration::from_millis(50);
+const OVERLOAD_THRESHOLD: Duration = Duration::from_millis(50);
 
 /// How long the host then counts as overloaded.
-const OVERLOADED_FOR: Duration = Duration::from_secs(5);
+const OVERLOAD_DURATION: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub(crate) struct Churn {
@@ -40,7 +40,7 @@ impl Default for Churn {
     fn default() -> Self {
         let start = Instant::default();
         Self {
-            usual: TokenBucket::new(USUAL, start),
+            usual: TokenBucket::new(NORMAL_CHURN_RATE, start),
             high_since: start,
             high_until: start,
             overloaded_until: start,
@@ -52,21 +52,21 @@ impl Default for Churn {
 impl Churn {
     /// Counts that this node has learnt of a join or a leave.
     pub(super) fn count(&mut self, members_up: usize, now: Instant) {
-        if self.usual.allow(now) || members_up < FEWEST_MEMBERS {
+        if self.usual.allow(now) || members_up < MIN_MEMBERS_FOR_CHURN {
             return;
         }
         if !self.is_high(now) {
             self.high_since = now;
         }
-        self.high_until = now + LASTS;
+        self.high_until = now + HIGH_CHURN_DURATION;
     }
 
     /// Notes by how much a timer is late.
-    pub(crate) fn note_lateness(&mut self, by: Duration, now: Instant) {
-        if by < LATE {
+    pub(crate) fn note_timer_delay(&mut self, by: Duration, now: Instant) {
+        if by < OVERLOAD_THRESHOLD {
             return;
         }
-        self.overloaded_until = now + OVERLOADED_FOR;
+        self.overloaded_until = now + OVERLOAD_DURATION;
         // A process that waits for a processor counts no joins meanwhile.
         let was_high_when_due = now < self.high_until + by;
         if was_high_when_due {
@@ -76,7 +76,7 @@ impl Churn {
 
     /// Returns whether high churn has overloaded this host since a moment, or shortly before it.
     pub(crate) fn has_overloaded_since(&self, since: Instant) -> bool {
-        self.late_in_churn.is_some_and(|late| late + OVERLOADED_FOR >= since)
+        self.late_in_churn.is_some_and(|late| late + OVERLOAD_DURATION >= since)
     }
 
     /// Returns whether this node forwards joins and compares digests less often: high churn lasts, or overloads the host.

@@ -34,7 +34,7 @@ impl Clock {
 
     /// Returns whether a session is more than ten years ahead of this node's clock. If all clocks were wrong at the
     /// start and are corrected later, the members must not lose each other.
-    pub(crate) fn is_too_far(&self, session: Session, now: Instant) -> bool {
+    pub(crate) fn is_too_far_ahead(&self, session: Session, now: Instant) -> bool {
         let today = self.unix_millis(now).max(self.started);
         session.unix_millis() > today.max(YEAR_2025_MILLIS).saturating_add(TEN_YEARS_MILLIS)
     }

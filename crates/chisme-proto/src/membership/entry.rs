@@ -4,13 +4,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::addresses::{Addresses, Whereabouts};
+use super::addresses::{AddressSet, Addresses};
 use crate::types::{Id, Index, NameHash, Status};
 use crate::wire::{PeerRef, Published, Update};
 use crate::{Endpoints, Instant, MemberState, NodeName, Session};
 
 /// How long after its return a member counts as hard to reach.
-const HARD_TO_REACH: Duration = Duration::from_secs(300);
+const RECENT_RETURN_WINDOW: Duration = Duration::from_secs(300);
 
 /// A member, under the newest session that this node has accepted.
 #[derive(Clone, Debug)]
@@ -19,7 +19,7 @@ pub(crate) struct Entry {
     pub(super) session: Session,
     pub(super) index: Index,
     pub(crate) name: NodeName,
-    whereabouts: Whereabouts,
+    addresses: Addresses,
     /// Whether it is suspected, and the kernel of its host answers.
     pub(super) is_busy: bool,
     pub(crate) status: Status,
@@ -46,7 +46,7 @@ impl Entry {
             session: id.session,
             index: id.index,
             name,
-            whereabouts: Addresses { endpoints, ..Addresses::default() }.into(),
+            addresses: AddressSet { endpoints, ..AddressSet::default() }.into(),
             is_busy: false,
             status: Status::new(MemberState::Down, 0),
             has_answered: false,
@@ -61,7 +61,7 @@ impl Entry {
 
     /// Takes over an update that this entry [accepts](Self::accepts). Its endpoints count if the session or the incarnation is
     /// new: only the member itself begins one.
-    pub(super) fn take_over(&mut self, id: Id, status: Status, endpoints: Option<Endpoints>) {
+    pub(super) fn apply(&mut self, id: Id, status: Status, endpoints: Option<Endpoints>) {
         let is_new_process = id.session != self.session;
         let is_newer = is_new_process || status.incarnation > self.status.incarnation;
         if let Some(endpoints) = endpoints
@@ -91,33 +91,33 @@ impl Entry {
         self.has_returned = false;
         self.record = None;
         let endpoints = self.endpoints();
-        self.whereabouts = Addresses { endpoints, ..Addresses::default() }.into();
+        self.addresses = AddressSet { endpoints, ..AddressSet::default() }.into();
     }
 
     /// Returns the addresses that the member names.
     pub(crate) fn endpoints(&self) -> Endpoints {
-        self.whereabouts.endpoints()
+        self.addresses.endpoints()
     }
 
     /// Returns the address at which this process has answered this node last. Others do not hear of it.
     pub(crate) fn path(&self) -> Option<SocketAddr> {
-        self.whereabouts.path()
+        self.addresses.path()
     }
 
     /// Returns the path that users know. A new one takes a moment to get there.
-    pub(super) fn told_path(&self) -> Option<SocketAddr> {
-        self.whereabouts.told_path()
+    pub(super) fn published_path(&self) -> Option<SocketAddr> {
+        self.addresses.published_path()
     }
 
     /// Returns the last other address from which a datagram of this process came, and when.
     pub(crate) fn seen(&self) -> Option<(SocketAddr, Instant)> {
-        self.whereabouts.all().seen
+        self.addresses.all().seen
     }
 
-    pub(super) fn change_addresses(&mut self, change: impl FnOnce(&mut Addresses)) {
-        let mut all = self.whereabouts.all();
+    pub(super) fn change_addresses(&mut self, change: impl FnOnce(&mut AddressSet)) {
+        let mut all = self.addresses.all();
         change(&mut all);
-        self.whereabouts = all.into();
+        self.addresses = all.into();
     }
 
     pub(crate) const fn id(&self) -> Id {
@@ -143,7 +143,7 @@ impl Entry {
 
     /// Returns whether this process was down here in the last minutes, and has refuted that. Then it may be hard to reach.
     pub(crate) fn has_returned_lately(&self, now: Instant) -> bool {
-        self.has_returned && now.saturating_since(self.since) < HARD_TO_REACH
+        self.has_returned && now.saturating_since(self.since) < RECENT_RETURN_WINDOW
     }
 
     /// Returns the version of the record that this node knows, or 0.

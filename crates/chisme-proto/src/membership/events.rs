@@ -1,4 +1,4 @@
-//! The published view: the state of each member that users have seen, and the events that change it.
+//! Membership events: the view of each member that users have seen, and the events that change it.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ impl Entry {
             name: self.name.clone(),
             state,
             session: self.session,
-            endpoints: self.reachable_on(self.told_path()),
+            endpoints: self.reachable_on(self.published_path()),
             is_busy: self.is_busy,
             is_forgotten: state == MemberState::Left && self.status.evidence == Evidence::User,
             since: self.since,

@@ -6,11 +6,11 @@
 use crate::types::{BucketSet, Index, NameHash, digest};
 
 /// The number of lists, and the bits of a hash that choose one.
-const LISTS: usize = 1 << LIST_BITS;
+const LIST_COUNT: usize = 1 << LIST_BITS;
 const LIST_BITS: u32 = 9;
 
 /// Each list lies within one bucket.
-const _: () = assert!(LISTS >= digest::MOST);
+const _: () = assert!(LIST_COUNT >= digest::MAX_BUCKETS);
 
 /// A member in a list.
 #[derive(Clone, Copy, Debug)]
@@ -53,7 +53,7 @@ impl List<'_> {
 
 impl Default for Order {
     fn default() -> Self {
-        Self { lists: vec![Vec::new(); LISTS], len: 0 }
+        Self { lists: vec![Vec::new(); LIST_COUNT], len: 0 }
     }
 }
 

@@ -8,9 +8,9 @@ use std::time::Duration;
 use crate::types::NameHash;
 use crate::{Detector, Instant};
 
-/// How well this node hears. While it hears nobody, it may be the one that is cut off.
+/// Whether this node receives datagrams. While it receives none, it may be the one that is cut off.
 #[derive(Debug)]
-pub(crate) struct Hearing {
+pub(crate) struct LocalHealth {
     pub(crate) last: Instant,
     /// The member that this node heard last.
     pub(crate) from: Option<NameHash>,
@@ -19,7 +19,7 @@ pub(crate) struct Hearing {
     started: Instant,
 }
 
-impl Hearing {
+impl LocalHealth {
     pub(super) const fn new(now: Instant) -> Self {
         Self { last: now, from: None, since: now, started: now }
     }
@@ -37,7 +37,7 @@ impl Hearing {
 
     /// Returns whether this node has received nothing for a long time.
     pub(crate) fn is_silent(&self, settings: &Detector, now: Instant) -> bool {
-        now.saturating_since(self.last) >= long_silence(settings)
+        now.saturating_since(self.last) >= isolation_timeout(settings)
     }
 
     /// Returns whether datagrams may have waited for this node to read them, so that they are outdated.
@@ -47,19 +47,19 @@ impl Hearing {
 }
 
 /// Returns how long a node must have heard nothing until it may be the one that is cut off.
-pub(crate) fn long_silence(settings: &Detector) -> Duration {
+pub(crate) fn isolation_timeout(settings: &Detector) -> Duration {
     settings.probe_period * 5 / 2
 }
 
 /// The delays of the last three answers, in time or not. If two of them were late, this node probably reads late
 /// itself.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Lateness {
+pub(crate) struct AckDelays {
     last: [Duration; 3],
     measured_at: Instant,
 }
 
-impl Lateness {
+impl AckDelays {
     /// From the first copy of a probe to its first answer.
     pub(crate) fn measured(&mut self, round_trip: Duration, now: Instant) {
         self.last = [self.last[1], self.last[2], round_trip];
@@ -72,9 +72,9 @@ impl Lateness {
         last[1]
     }
 
-    /// Returns how late an answer to a question may come that was sent at `since`. A single late answer counts if it came after
+    /// Returns how late an answer to a probe may come that was sent at `since`. A single late answer counts if it came after
     /// that: perhaps this node has just begun to read late.
-    pub(crate) fn of_question(&self, since: Instant) -> Duration {
+    pub(crate) fn for_probe_since(&self, since: Instant) -> Duration {
         let usual = self.usual();
         if self.measured_at < since { usual } else { usual.max(self.last[2]) }
     }
@@ -89,11 +89,11 @@ mod tests {
     }
 
     #[test]
-    fn two_of_three_late_answers_indicate_lateness() {
-        let mut lateness = Lateness::default();
+    fn two_of_three_late_acks_raise_the_usual_delay() {
+        let mut ack_delays = AckDelays::default();
         for (round_trip, usual) in [(1, 0), (900, 1), (2, 2), (700, 700), (800, 700), (1, 700)] {
-            lateness.measured(ms(round_trip), Instant::default());
-            assert_eq!(lateness.usual(), ms(usual), "after {round_trip}");
+            ack_delays.measured(ms(round_trip), Instant::default());
+            assert_eq!(ack_delays.usual(), ms(usual), "after {round_trip}");
         }
     }
 }

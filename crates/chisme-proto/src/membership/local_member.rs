@@ -1,10 +1,10 @@
-//! This node itself: what all components may read of it. Only `Node` changes it.
+//! The local member: the identity and state of this node, which all components may read. Only `Node` changes it.
 
 use std::net::SocketAddr;
 
 use super::Entry;
 use super::clock::Clock;
-use super::local_health::Hearing;
+use super::local_health::LocalHealth;
 use crate::types::{Incarnation, NameHash, Status, is_usable};
 use crate::wire::envelope::{MAX_BODY, MAX_DATAGRAM};
 use crate::wire::{PeerRef, SECTION_HEADER_LEN, Sender, Update};
@@ -12,7 +12,7 @@ use crate::{Endpoints, Identity, Instant, MemberState, NodeName, Session};
 
 /// The data of this node that all components may read.
 #[derive(Debug)]
-pub(crate) struct Me {
+pub(crate) struct LocalMember {
     pub(crate) name: NodeName,
     pub(crate) hash: NameHash,
     pub(crate) session: Session,
@@ -29,12 +29,12 @@ pub(crate) struct Me {
     pub(crate) record_version: u64,
     pub(crate) record_len: u16,
     pub(crate) clock: Clock,
-    pub(crate) hearing: Hearing,
+    pub(crate) health: LocalHealth,
     /// The length of the longest datagrams that this node sends and requests, as `path::mtu` has found it.
-    pub(crate) longest: usize,
+    pub(crate) mtu: usize,
 }
 
-impl Me {
+impl LocalMember {
     pub(crate) fn new(identity: Identity, now: Instant) -> Self {
         let Identity { name, session, endpoints } = identity;
         Self {
@@ -50,8 +50,8 @@ impl Me {
             record_version: 0,
             record_len: 0,
             clock: Clock::new(session.unix_millis(), now),
-            hearing: Hearing::new(now),
-            longest: MAX_DATAGRAM,
+            health: LocalHealth::new(now),
+            mtu: MAX_DATAGRAM,
         }
     }
 
@@ -72,7 +72,7 @@ impl Me {
 
     /// Returns the room for the body of a datagram, in bytes.
     pub(crate) fn room(&self) -> usize {
-        self.room_in(self.longest)
+        self.room_in(self.mtu)
     }
 
     /// Returns the room for the body of a datagram of this length. Endpoints may become known later, so two of them count.

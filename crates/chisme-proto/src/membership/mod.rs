@@ -1,4 +1,15 @@
-//! What this node believes about the cluster and about itself.
+//! What this node believes about the cluster and about itself. All components read it, and only `Node` changes it.
+//!
+//! | file | subject |
+//! |---|---|
+//! | `table`, `entry` | the member table, and one member in it; `hash_order` and `addresses` store them compactly |
+//! | `admission` | which updates may change the table |
+//! | `events` | what users are told of a change |
+//! | `tombstones` | members that are down or have left |
+//! | `neighbours` | the gossip overlay |
+//! | `churn` | whether many members join or leave at present |
+//! | `local_member`, `local_health`, `clock` | this node, whether a fault is on its own side, and its time of day |
+//! | `peer` | the sender of a datagram |
 
 mod addresses;
 pub(crate) mod admission;
@@ -18,7 +29,7 @@ mod tombstones;
 
 pub(crate) use churn::Churn;
 pub(crate) use entry::Entry;
-pub(crate) use local_health::{Lateness, long_silence};
-pub(crate) use local_member::Me;
+pub(crate) use local_health::{AckDelays, isolation_timeout};
+pub(crate) use local_member::LocalMember;
 pub(crate) use peer::Peer;
 pub(crate) use table::{Members, StatusChange};

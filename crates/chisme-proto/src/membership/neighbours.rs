@@ -4,9 +4,9 @@ use super::Members;
 use crate::types::{Id, NameHash};
 
 /// A node that sees so few others up forwards to all of them.
-const FORWARD_TO_ALL: usize = 7;
+const FULL_MESH_THRESHOLD: usize = 7;
 /// The limits of members to which a node forwards what is new. There are six on average. If a node had a single one,
-/// its own news could get lost with one datagram.
+/// its own updates could get lost with one datagram.
 const MIN_NEIGHBOURS: usize = 4;
 const MAX_NEIGHBOURS: usize = 32;
 
@@ -25,7 +25,7 @@ impl Members {
     pub(crate) fn neighbours_at_least(&self, fewest: usize, own: NameHash) -> Vec<Id> {
         let Some(before) = self.up_after(own).next_back() else { return Vec::new() };
         let (from, mut length) = before.hash().stretched_to(own);
-        if self.up() <= FORWARD_TO_ALL {
+        if self.up() <= FULL_MESH_THRESHOLD {
             length = u128::MAX;
         }
         let mut neighbours = Vec::new();

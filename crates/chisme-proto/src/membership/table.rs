@@ -1,7 +1,7 @@
 //! The member table: name, status, addresses and record of each other member.
 //!
 //! [`Members::apply`] is the only way to change the status of a member. It follows the rule of precedence in
-//! `status`, keeps the digests and the published view (`view`), and says what has changed.
+//! `types::status`, keeps the digests and the published view (`events`), and says what has changed.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -11,7 +11,7 @@ use rand::RngExt;
 use rand::rngs::ChaCha8Rng;
 use rand::seq::IndexedRandom;
 
-use super::addresses::Addresses;
+use super::addresses::AddressSet;
 use super::hash_order::{List, Order, Position, grow};
 use super::{Churn, Entry};
 use crate::types::{BucketSet, Digests, Id, Index, NameHash, Status};
@@ -19,10 +19,10 @@ use crate::wire::{PeerRef, Published, Update};
 use crate::{Endpoints, Event, Instant, MemberState, NodeName, Session};
 
 /// How often a random member is drawn until its path is known.
-const TRIES: usize = 4;
+const MAX_PATH_DRAWS: usize = 4;
 
 /// How many places are drawn before all members are searched.
-const PLACES_DRAWN: usize = 32;
+const MAX_RANDOM_DRAWS: usize = 32;
 
 /// A change of the status of a member.
 #[derive(Debug)]
@@ -53,10 +53,10 @@ pub(crate) struct Members {
     answered: usize,
     /// The digests of all that are up.
     digests: Digests,
-    /// The members that are down or have left, each with the value that `burials` had then.
+    /// The members that are down or have left, each with the value that `tombstone_clock` had then.
     pub(super) tombstones: BTreeMap<Index, u64>,
     /// How often a member was found down or left.
-    pub(super) burials: u64,
+    pub(super) tombstone_clock: u64,
     pub(crate) churn: Churn,
 }
 
@@ -100,7 +100,7 @@ impl Members {
     ///
     /// A large table is seldom in the cache. So each step is done for all updates before the next step: then the processor
     /// fetches their memory side by side.
-    pub(crate) fn news_among<'a>(
+    pub(crate) fn new_among<'a>(
         &self,
         updates: impl Iterator<Item = &'a Update>,
     ) -> Vec<&'a Update> {
@@ -108,17 +108,17 @@ impl Members {
         let lists: Vec<List<'_>> = updates.iter().map(|one| self.order.list(one.hash())).collect();
         let indices: Vec<Option<Index>> = lists.iter().map(List::first_candidate).collect();
         let entries: Vec<Option<&Entry>> = indices.iter().map(|index| self.at((*index)?)).collect();
-        let mut news = Vec::with_capacity(updates.len());
+        let mut new_updates = Vec::with_capacity(updates.len());
         for (update, mut entry) in updates.into_iter().zip(entries) {
             if entry.is_some_and(|entry| entry.hash() != update.hash()) {
                 // Another name has the same prefix.
                 entry = self.find(update.hash());
             }
             if entry.is_none_or(|entry| entry.accepts(update.session, update.status())) {
-                news.push(update);
+                new_updates.push(update);
             }
         }
-        news
+        new_updates
     }
 
     /// Returns a member if this node knows it in this session.
@@ -206,7 +206,7 @@ impl Members {
             return None;
         }
         let mut chosen = None;
-        for _ in 0..TRIES {
+        for _ in 0..MAX_PATH_DRAWS {
             chosen = self.random_up(rng);
             if chosen.is_some_and(|entry| entry.path().is_some()) {
                 break;
@@ -217,7 +217,7 @@ impl Members {
 
     /// Returns a random member that is up. Most places have one, so it draws places until it finds one.
     fn random_up(&self, rng: &mut ChaCha8Rng) -> Option<&Entry> {
-        for _ in 0..PLACES_DRAWN {
+        for _ in 0..MAX_RANDOM_DRAWS {
             let entry = self.entries[rng.random_range(..self.entries.len())].as_ref();
             if entry.is_some_and(Entry::is_up) {
                 return entry;
@@ -270,10 +270,10 @@ impl Members {
         if status.is_up() {
             self.tombstones.remove(&id.index);
         } else if was_up || is_blank {
-            self.burials += 1;
-            self.tombstones.insert(id.index, self.burials);
+            self.tombstone_clock += 1;
+            self.tombstones.insert(id.index, self.tombstone_clock);
         }
-        self.change(id.index, |entry| entry.take_over(id, status, endpoints));
+        self.change(id.index, |entry| entry.apply(id, status, endpoints));
         let status = self.at(id.index)?.status;
         Some(StatusChange {
             id,
@@ -311,23 +311,24 @@ impl Members {
         if entry.path() == Some(path) {
             return false;
         }
-        let changes_view = entry.reachable_on(Some(path)) != entry.reachable_on(entry.told_path());
+        let changes_view =
+            entry.reachable_on(Some(path)) != entry.reachable_on(entry.published_path());
         let better_may_follow = entry.endpoints().rank(path) > 0;
         self.change_addresses(id, |all| {
             all.path = Some(path);
             if !changes_view {
                 // Users see the same, also if the member names its addresses in another order later.
-                all.told_path = Some(path);
+                all.published_path = Some(path);
             }
         });
         changes_view || better_may_follow
     }
 
     /// Users may know the path of a member now. Returns what they are told.
-    pub(crate) fn tell_path(&mut self, id: &Id, now: Instant) -> Vec<Event> {
+    pub(crate) fn publish_path(&mut self, id: &Id, now: Instant) -> Vec<Event> {
         let Some(entry) = self.exactly(id) else { return Vec::new() };
         let old_view = entry.view();
-        self.change_addresses(id, |all| all.told_path = all.path);
+        self.change_addresses(id, |all| all.published_path = all.path);
         self.publish(id.index, old_view, now)
     }
 
@@ -344,7 +345,7 @@ impl Members {
     }
 
     /// Changes the addresses of a member. Neither counts nor digests depend on them.
-    fn change_addresses(&mut self, id: &Id, change: impl FnOnce(&mut Addresses)) {
+    fn change_addresses(&mut self, id: &Id, change: impl FnOnce(&mut AddressSet)) {
         if let Some(entry) = self.at_mut(id.index) {
             entry.change_addresses(change);
         }
@@ -352,7 +353,7 @@ impl Members {
 
     /// Changes an entry, and counts it as what it is then.
     fn change(&mut self, index: Index, change: impl FnOnce(&mut Entry)) {
-        self.take_out(index);
+        self.uncount(index);
         if let Some(entry) = self.at_mut(index) {
             change(entry);
         }
@@ -372,7 +373,7 @@ impl Members {
     }
 
     /// Takes a member out of all counts, if it is up.
-    fn take_out(&mut self, index: Index) {
+    fn uncount(&mut self, index: Index) {
         let Some(entry) = self.at(index).filter(|entry| entry.is_up()) else { return };
         let hash = entry.hash();
         let session = entry.session;
@@ -385,7 +386,7 @@ impl Members {
 
     /// Forgets a member.
     pub(crate) fn remove(&mut self, index: Index) {
-        self.take_out(index);
+        self.uncount(index);
         let Some(hash) = self.at(index).map(Entry::hash) else { return };
         self.order.remove(self.position(hash));
         self.entries[index.place()] = None;

@@ -7,7 +7,7 @@ use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
 
 use super::*;
-use crate::types::{BucketSet, Digests, Evidence, Fineness, Id, NameHash, Status};
+use crate::types::{BucketBits, BucketSet, Digests, Evidence, Id, NameHash, Status};
 use crate::wire::{Published, Stamp};
 use crate::{Endpoints, Event, Instant, MemberState, NodeName, Record, Session};
 
@@ -302,11 +302,11 @@ proptest! {
         other.subtract(hash(gone.0), Session::from_u64(gone.1), 1);
         assert_ne!(once.all, other.all);
         for members in [0, 2_000, 4_000, 8_000] {
-            let fineness = Fineness::for_members(members);
-            let differ = once.differences(&other.shortened(fineness, 7));
+            let bucket_bits = BucketBits::for_members(members);
+            let differ = once.differences(&other.shortened(bucket_bits, 7));
             // A bucket has its name in the first bits of the hash.
             let alone = |n: u8| differ.contains(hash(n).high()) == (n >> 2 == gone.0 >> 2);
-            assert!(fineness.to_u8() > 0 || (0..=u8::MAX).all(alone));
+            assert!(bucket_bits.to_u8() > 0 || (0..=u8::MAX).all(alone));
             assert!(differ.is_empty() || differ.contains(hash(gone.0).high()));
         }
     }
@@ -317,10 +317,10 @@ proptest! {
 fn short_digests_differ_with_most_salts() {
     let mut ours = Digests::default();
     ours.add(hash(1), Session::from_u64(1), 1);
-    let fineness = Fineness::for_members(10_000);
+    let bucket_bits = BucketBits::for_members(10_000);
     let mut missed = 0;
     for salt in 0..4_096 {
-        let differ = Digests::default().differences(&ours.shortened(fineness, salt));
+        let differ = Digests::default().differences(&ours.shortened(bucket_bits, salt));
         missed += usize::from(differ.is_empty());
     }
     // On average, 4,096 / 256 are missed.

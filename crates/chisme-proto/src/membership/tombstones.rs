@@ -28,10 +28,10 @@ impl Members {
     /// datagram of that member may still be handled.
     pub(crate) fn tombstone_to_forget(&self) -> Option<Id> {
         let first = self.gone().min_by_key(|entry| {
-            let burial = self.tombstones[&entry.index];
-            let is_newest = burial == self.burials;
+            let created = self.tombstones[&entry.index];
+            let is_newest = created == self.tombstone_clock;
             let has_left = entry.state() == MemberState::Left;
-            (is_newest, !has_left, burial)
+            (is_newest, !has_left, created)
         });
         first.map(Entry::id)
     }

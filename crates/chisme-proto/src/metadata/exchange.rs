@@ -1,22 +1,22 @@
-//! Handles what members send about records: fragments, offers and questions.
+//! Handles what members send about records: fragments, offers and requests.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use super::Records;
+use super::Metadata;
 use super::fetch::{Begin, Put};
 use crate::context::{Context, Spread, Timer};
 use crate::types::{Id, NameHash};
 use crate::wire::envelope::MAX_DATAGRAM;
 use crate::wire::{
-    Body, Published, RecordBody, RecordKey, RecordPart, RecordQuestion, RecordRow, Stamp, SyncPage,
+    Body, Published, RecordBody, RecordKey, RecordPart, RecordRequest, RecordRow, Stamp, SyncPage,
     encoded_len, fragments,
 };
 
 /// The maximum length of the counts of the three lists.
 const COUNTS_BYTES: usize = 9;
 
-/// The limit of datagrams with questions that answer one datagram.
+/// The limit of datagrams with requests that answer one datagram.
 const MAX_ANSWER_DATAGRAMS: usize = 4;
 
 /// Datagrams about records for one member, filled one after another.
@@ -31,7 +31,7 @@ impl Outbox {
     /// At most `most` datagrams.
     fn new(most: usize, cx: &Context<'_>) -> Self {
         // Fragments have a fixed length, also if long datagrams get lost.
-        let room = cx.me.room_in(MAX_DATAGRAM) - COUNTS_BYTES;
+        let room = cx.local.room_in(MAX_DATAGRAM) - COUNTS_BYTES;
         Self { bodies: Vec::new(), room, left: 0, most }
     }
 
@@ -65,9 +65,9 @@ impl Outbox {
     }
 
     /// Asks for fragments of a record. If there is no room, they are asked for when they are overdue.
-    fn add_question(&mut self, question: RecordQuestion) {
-        if let Some(body) = self.body_for(encoded_len(&question)) {
-            body.questions.push(question);
+    fn add_request(&mut self, request: RecordRequest) {
+        if let Some(body) = self.body_for(encoded_len(&request)) {
+            body.requests.push(request);
         }
     }
 
@@ -78,7 +78,7 @@ impl Outbox {
     }
 }
 
-impl Records {
+impl Metadata {
     /// Forwards new records to the neighbours of this node: as many as fit one datagram. The others wait.
     pub(super) fn forward(&mut self, cx: &mut Context<'_>) {
         if self.updates.is_empty() || cx.members.up() == 0 {
@@ -98,25 +98,25 @@ impl Records {
                 break;
             }
         }
-        for to in cx.members.neighbours(cx.me.hash) {
+        for to in cx.members.neighbours(cx.local.hash) {
             outbox.send(to, cx);
         }
     }
 
     /// Takes records, and fragments of them, from a member. Returns the records that are whole now, each with its owner.
-    pub(crate) fn take_parts(
+    pub(crate) fn handle_parts(
         &mut self,
         parts: &[RecordPart],
         cx: &mut Context<'_>,
     ) -> Vec<(Id, Arc<Published>)> {
         let mut records = Vec::new();
         for part in parts {
-            records.extend(self.take_part(part, cx));
+            records.extend(self.handle_part(part, cx));
         }
         records
     }
 
-    /// Answers the offers and the questions of a member.
+    /// Answers the offers and the requests of a member.
     pub(crate) fn answer(
         &mut self,
         body: &RecordBody,
@@ -126,45 +126,45 @@ impl Records {
     ) {
         let mut outbox = Outbox::new(MAX_ANSWER_DATAGRAMS, cx);
         for &row in &body.offers {
-            self.hear_of(row, from, Spread::Yes, &mut outbox, cx);
+            self.fetch_if_new(row, from, Spread::Yes, &mut outbox, cx);
         }
         outbox.send(from, cx);
-        self.answer_questions(&body.questions, from, addr, cx);
+        self.answer_requests(&body.requests, from, addr, cx);
         if self.fetches.is_empty() && std::mem::take(&mut self.had_no_room) {
             // Anti-entropy finds the records that are still missing.
-            cx.timers.set_earlier(Timer::Sync, cx.now);
+            cx.timers.set_earlier(Timer::AntiEntropy, cx.now);
         }
     }
 
     /// Asks for the records that are newer in a page.
-    pub(crate) fn take_page(&mut self, page: &SyncPage, from: Id, cx: &mut Context<'_>) {
+    pub(crate) fn handle_page(&mut self, page: &SyncPage, from: Id, cx: &mut Context<'_>) {
         let mut outbox = Outbox::new(MAX_ANSWER_DATAGRAMS, cx);
         for row in page.rows.iter().filter(|row| row.version > 0) {
             let stamp = Stamp { session: row.update.session, version: row.version };
             let key = RecordKey { hash: row.update.hash(), stamp };
             let row = RecordRow { key, len: row.len };
-            self.hear_of(row, from, Spread::No, &mut outbox, cx);
+            self.fetch_if_new(row, from, Spread::No, &mut outbox, cx);
         }
         outbox.send(from, cx);
     }
 
     /// Takes a record, or a fragment of one. Returns the record if it is whole now.
-    fn take_part(
+    fn handle_part(
         &mut self,
         part: &RecordPart,
         cx: &mut Context<'_>,
     ) -> Option<(Id, Arc<Published>)> {
         let RecordRow { key, len } = part.row;
-        if !is_news(&key, cx) {
+        if !is_new(&key, cx) {
             return None;
         }
         match self.fetches.put(part, cx.now) {
-            Put::Whole { bytes, spread } => self.take_whole(&key, bytes, spread, cx),
+            Put::Whole { bytes, spread } => self.accept_record(&key, bytes, spread, cx),
             Put::Taken => None,
             // An unrequested record: an update that spreads.
             Put::Useless if fragments(len) == 1 && part.bytes.len() == usize::from(len) => {
                 self.fetches.end(key.hash);
-                self.take_whole(&key, part.bytes.to_vec(), true, cx)
+                self.accept_record(&key, part.bytes.to_vec(), true, cx)
             }
             Put::Useless => {
                 cx.counters.records_refused += 1;
@@ -174,7 +174,7 @@ impl Records {
     }
 
     /// Reads a record. If `spread` is set, this node forwards it.
-    fn take_whole(
+    fn accept_record(
         &mut self,
         key: &RecordKey,
         bytes: Vec<u8>,
@@ -197,7 +197,7 @@ impl Records {
     }
 
     /// A member has this record. If it is new, this node asks for it.
-    fn hear_of(
+    fn fetch_if_new(
         &mut self,
         row: RecordRow,
         from: Id,
@@ -205,15 +205,15 @@ impl Records {
         outbox: &mut Outbox,
         cx: &mut Context<'_>,
     ) {
-        if !is_news(&row.key, cx) {
+        if !is_new(&row.key, cx) {
             return;
         }
         match self.fetches.begin(row, from, spread == Spread::Yes, cx.now) {
-            Begin::Ask(question) => {
-                outbox.add_question(question);
+            Begin::Request(request) => {
+                outbox.add_request(request);
                 super::tick_soon(cx);
             }
-            Begin::UnderWay => {}
+            Begin::InFlight => {}
             Begin::Full => {
                 self.had_no_room = true;
                 cx.counters.record_fetches_dropped += 1;
@@ -222,48 +222,48 @@ impl Records {
     }
 
     /// Asks again for what did not come.
-    pub(super) fn ask_again(&mut self, cx: &mut Context<'_>) {
+    pub(super) fn retry_fetches(&mut self, cx: &mut Context<'_>) {
         let (again, given_up) = self.fetches.overdue(cx.now);
         cx.counters.record_fetches_dropped += given_up;
         let mut wanted = Vec::new();
-        for (to, question) in again {
-            if is_news(&question.key, cx) {
-                wanted.push((to, question));
+        for (to, request) in again {
+            if is_new(&request.key, cx) {
+                wanted.push((to, request));
             } else {
-                self.fetches.end(question.key.hash);
+                self.fetches.end(request.key.hash);
             }
         }
-        wanted.sort_by_key(|(to, question)| (to.index, question.key.hash));
+        wanted.sort_by_key(|(to, request)| (to.index, request.key.hash));
         for to_one in wanted.chunk_by(|(one, _), (next, _)| one == next) {
             let mut outbox = Outbox::new(MAX_ANSWER_DATAGRAMS, cx);
-            for &(_, question) in to_one {
-                outbox.add_question(question);
+            for &(_, request) in to_one {
+                outbox.add_request(request);
             }
             outbox.send(to_one[0].0, cx);
         }
     }
 
     /// Sends what is asked for, as far as the limits go. The member asks again for the rest.
-    fn answer_questions(
+    fn answer_requests(
         &mut self,
-        questions: &[RecordQuestion],
+        requests: &[RecordRequest],
         to: Id,
         addr: SocketAddr,
         cx: &mut Context<'_>,
     ) {
         let mut outbox = Outbox::new(usize::MAX, cx);
-        for question in questions {
-            let hash = question.key.hash;
+        for request in requests {
+            let hash = request.key.hash;
             let Some(published) = self.published(hash, cx) else { continue };
             let row = row(hash, &published);
-            if published.stamp > question.key.stamp {
+            if published.stamp > request.key.stamp {
                 outbox.add_offer(row);
             }
-            if published.stamp != question.key.stamp {
+            if published.stamp != request.key.stamp {
                 continue;
             }
             for index in 0..fragments(row.len) {
-                if question.missing >> index & 1 == 0 {
+                if request.missing >> index & 1 == 0 {
                     continue;
                 }
                 let Some(bytes) = published.fragment(index) else { continue };
@@ -279,7 +279,7 @@ impl Records {
 }
 
 /// Returns whether a record is new: of a member that is known, in its present session.
-fn is_news(key: &RecordKey, cx: &Context<'_>) -> bool {
+fn is_new(key: &RecordKey, cx: &Context<'_>) -> bool {
     let Some(entry) = cx.members.in_session(key.hash, key.stamp.session) else { return false };
     entry.version() < key.stamp.version
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::types::{Id, NameHash};
-use crate::wire::{RecordPart, RecordQuestion, RecordRow, fragment_range, fragments};
+use crate::wire::{RecordPart, RecordRequest, RecordRow, fragment_range, fragments};
 use crate::{Instant, Usage};
 
 /// The most records that are fetched at one time, and how many of them may be of several fragments:
@@ -18,10 +18,10 @@ pub(crate) const MAX_LARGE_FETCHES: usize = 32;
 const MAX_SOURCES: usize = 4;
 
 /// How long a record may take to arrive before the node asks again.
-pub(crate) const ASK_AGAIN: Duration = Duration::from_millis(200);
+pub(crate) const FETCH_RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// So often in a row with nothing to show for it; then it is given up, until somebody speaks of it again.
-const MAX_TRIES: u8 = 8;
+const MAX_FETCH_TRIES: u8 = 8;
 
 /// One record that is wanted.
 #[derive(Debug)]
@@ -33,7 +33,7 @@ pub(crate) struct Fetch {
     sources: Vec<Id>,
     /// Whether a member has offered it. Then this node forwards it when it is whole.
     spread: bool,
-    asked: Instant,
+    requested_at: Instant,
     tries: u8,
 }
 
@@ -59,9 +59,9 @@ pub(crate) struct Fetches {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Begin {
     /// Ask for it now.
-    Ask(RecordQuestion),
+    Request(RecordRequest),
     /// It is on its way, or a newer one.
-    UnderWay,
+    InFlight,
     /// No room.
     Full,
 }
@@ -96,7 +96,7 @@ impl Fetches {
                     fetch.sources.push(source);
                 }
             }
-            return Begin::UnderWay;
+            return Begin::InFlight;
         }
         // An older version makes room.
         self.end(key.hash);
@@ -112,12 +112,12 @@ impl Fetches {
             bytes: Vec::new(),
             sources: vec![source],
             spread,
-            asked: now,
+            requested_at: now,
             tries: 1,
         };
         self.wanted.insert(key.hash, fetch);
         self.large += usize::from(large);
-        Begin::Ask(RecordQuestion { key, missing })
+        Begin::Request(RecordRequest { key, missing })
     }
 
     /// Takes a fragment in.
@@ -135,7 +135,7 @@ impl Fetches {
         fetch.bytes.resize(row.len.into(), 0);
         fetch.bytes[range].copy_from_slice(bytes);
         fetch.missing &= !bit;
-        fetch.asked = now;
+        fetch.requested_at = now;
         fetch.tries = 0;
         if fetch.missing != 0 {
             return Put::Taken;
@@ -151,23 +151,23 @@ impl Fetches {
         Some(fetch)
     }
 
-    /// Returns the overdue questions, each to another member that has the record. Drops records
+    /// Returns the overdue requests, each to another member that has the record. Drops records
     /// that were asked for too often, and returns their number.
-    pub(crate) fn overdue(&mut self, now: Instant) -> (Vec<(Id, RecordQuestion)>, u64) {
+    pub(crate) fn overdue(&mut self, now: Instant) -> (Vec<(Id, RecordRequest)>, u64) {
         let mut again = Vec::new();
         let mut given_up = Vec::new();
         for (&hash, fetch) in &mut self.wanted {
-            if now - fetch.asked < ASK_AGAIN {
+            if now - fetch.requested_at < FETCH_RETRY_INTERVAL {
                 continue;
             }
-            if fetch.tries >= MAX_TRIES {
+            if fetch.tries >= MAX_FETCH_TRIES {
                 given_up.push(hash);
                 continue;
             }
-            fetch.asked = now;
+            fetch.requested_at = now;
             let of = fetch.sources[usize::from(fetch.tries) % fetch.sources.len()];
             fetch.tries += 1;
-            again.push((of, RecordQuestion { key: fetch.row.key, missing: fetch.missing }));
+            again.push((of, RecordRequest { key: fetch.row.key, missing: fetch.missing }));
         }
         for &hash in &given_up {
             self.end(hash);

@@ -1,4 +1,4 @@
-//! Publishes the record of this node, and fetches those of others. A record holds tags and services.
+//! Tags and services: publishes the record of this node (`publish`), and fetches those of others.
 //!
 //! A change waits a moment for others like it. Then each node that learns of it forwards it to its neighbours, once.
 //! What is too long for one datagram is announced, and fetched (see `exchange`). Anti-entropy finds what was missed.
@@ -14,26 +14,26 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::context::{Context, Timer};
-use crate::limit::{Budget, Rate};
+use crate::limit::{Rate, RateLimiter};
 use crate::types::NameHash;
 use crate::wire::Published;
 use crate::{Instant, Record, Usage};
 use fetch::Fetches;
 
 /// How soon a record is forwarded, so that others travel with it; how often members are asked again.
-const FORWARD: Duration = Duration::from_millis(20);
-const TICK: Duration = Duration::from_millis(100);
+const FORWARD_DELAY: Duration = Duration::from_millis(20);
+const FETCH_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The limit of records that wait to be forwarded. Anti-entropy spreads the others.
 const MAX_UPDATES: usize = 1_024;
 
 /// Fragments sent to those who ask: to one address, and in all.
-const FRAGMENTS_TO_ONE: Rate = Rate { per_second: 400, burst: 128 };
-const FRAGMENTS: Rate = Rate { per_second: 1_000, burst: 500 };
+const FRAGMENT_RATE_PER_ADDRESS: Rate = Rate { per_second: 400, burst: 128 };
+const FRAGMENT_RATE: Rate = Rate { per_second: 1_000, burst: 500 };
 const MAX_FRAGMENT_SOURCES: usize = 1_024;
 
 #[derive(Debug)]
-pub(crate) struct Records {
+pub(crate) struct Metadata {
     /// This node's own record.
     own: Arc<Record>,
     /// The version of it that others may know.
@@ -46,10 +46,10 @@ pub(crate) struct Records {
     fetches: Fetches,
     /// Whether a record was not fetched since the last comparison, because there were too many.
     had_no_room: bool,
-    served: Budget,
+    served: RateLimiter,
 }
 
-impl Records {
+impl Metadata {
     pub(crate) fn new(own: Record, now: Instant) -> Self {
         Self {
             publish_at: if own.is_empty() { None } else { Some(now) },
@@ -59,7 +59,12 @@ impl Records {
             updates: BTreeSet::new(),
             fetches: Fetches::default(),
             had_no_room: false,
-            served: Budget::new(FRAGMENTS_TO_ONE, MAX_FRAGMENT_SOURCES, FRAGMENTS, now),
+            served: RateLimiter::new(
+                FRAGMENT_RATE_PER_ADDRESS,
+                MAX_FRAGMENT_SOURCES,
+                FRAGMENT_RATE,
+                now,
+            ),
         }
     }
 
@@ -88,12 +93,12 @@ impl Records {
     /// Forwards records, and asks again for those that have not come.
     pub(crate) fn due(&mut self, cx: &mut Context<'_>) {
         self.forward(cx);
-        self.ask_again(cx);
+        self.retry_fetches(cx);
         if !self.updates.is_empty() {
             tick_soon(cx);
         }
         if !self.fetches.is_empty() {
-            cx.timers.set_earlier(Timer::Records, cx.now + TICK);
+            cx.timers.set_earlier(Timer::Records, cx.now + FETCH_CHECK_INTERVAL);
         }
         if let Some(at) = self.publish_at {
             cx.timers.set_earlier(Timer::Records, at);
@@ -102,7 +107,7 @@ impl Records {
 
     /// Returns the record of a member that is up, or that of this node, as it was published.
     fn published(&self, hash: NameHash, cx: &Context<'_>) -> Option<Arc<Published>> {
-        if hash == cx.me.hash {
+        if hash == cx.local.hash {
             return self.published.clone();
         }
         let entry = cx.members.find(hash)?;
@@ -111,5 +116,5 @@ impl Records {
 }
 
 fn tick_soon(cx: &mut Context<'_>) {
-    cx.timers.set_earlier(Timer::Records, cx.now + FORWARD);
+    cx.timers.set_earlier(Timer::Records, cx.now + FORWARD_DELAY);
 }

@@ -3,16 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::Records;
+use super::Metadata;
 use crate::context::{Context, Timer};
 use crate::wire::{Published, Stamp, record_to_bytes};
 use crate::{RecordEdit, RecordError};
 
 /// How long a change waits for further ones, and the minimum time between two versions.
-const COALESCE: Duration = Duration::from_millis(50);
+const COALESCE_DELAY: Duration = Duration::from_millis(50);
 const PUBLISH_PERIOD: Duration = Duration::from_millis(200);
 
-impl Records {
+impl Metadata {
     /// Changes the record of this node. Others hear of it after a moment, with what changes right after it.
     /// Returns whether it is another record now.
     pub(crate) fn edit(
@@ -26,7 +26,7 @@ impl Records {
         }
         self.own = Arc::new(record);
         if self.publish_at.is_none() {
-            let mut at = cx.now + COALESCE;
+            let mut at = cx.now + COALESCE_DELAY;
             if let Some(last) = self.last_published {
                 at = at.max(last + PUBLISH_PERIOD);
             }
@@ -39,14 +39,14 @@ impl Records {
     /// The record of the settings is the first version.
     pub(crate) fn start(&mut self, cx: &mut Context<'_>) {
         if self.publish_at.is_some() {
-            cx.timers.set_earlier(Timer::Records, cx.now + COALESCE);
+            cx.timers.set_earlier(Timer::Records, cx.now + COALESCE_DELAY);
         }
     }
 
     /// This node has another session. What it published in the last one is void.
     pub(crate) fn restart(&mut self, cx: &mut Context<'_>) {
         if let Some(published) = &self.published
-            && published.stamp.session != cx.me.session
+            && published.stamp.session != cx.local.session
         {
             self.publish_at.get_or_insert(cx.now);
             cx.timers.set_earlier(Timer::Records, cx.now);
@@ -62,13 +62,13 @@ impl Records {
         self.last_published = Some(cx.now);
         let last_version = self.published.as_ref().map_or(0, |last| last.stamp.version);
         let published = Arc::new(Published {
-            stamp: Stamp { session: cx.me.session, version: last_version + 1 },
+            stamp: Stamp { session: cx.local.session, version: last_version + 1 },
             record: Arc::clone(&self.own),
             encoded: record_to_bytes(&self.own).into(),
         });
         self.published = Some(Arc::clone(&published));
         cx.counters.records_published += 1;
-        self.spread(cx.me.hash, cx);
+        self.spread(cx.local.hash, cx);
         Some(published)
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::{Just, Strategy, any, prop_oneof, proptest};
 
-use super::fetch::{ASK_AGAIN, Begin, Fetches, MAX_FETCHES, MAX_LARGE_FETCHES, Put};
+use super::fetch::{Begin, FETCH_RETRY_INTERVAL, Fetches, MAX_FETCHES, MAX_LARGE_FETCHES, Put};
 use crate::types::{Id, Index, NameHash};
 use crate::wire::{
     FRAGMENT_BYTES, Published, RecordKey, RecordPart, RecordRow, Stamp, fragments,
@@ -113,7 +113,7 @@ proptest! {
         let published = published(len);
         let row = |stamp| row(9, stamp, published.len());
         let mut fetches = Fetches::default();
-        let Begin::Ask(mut wanted) =
+        let Begin::Request(mut wanted) =
             fetches.begin(row(published.stamp), member(1), true, at(0))
         else {
             panic!("there is room");
@@ -122,9 +122,9 @@ proptest! {
         let mut whole = None;
         for round in 1.. {
             assert!(round < 100, "it never ends");
-            let asked = (0..fragments(published.len())).filter(|n| wanted.missing >> n & 1 == 1);
+            let requested_at = (0..fragments(published.len())).filter(|n| wanted.missing >> n & 1 == 1);
             let mut coming: Vec<(u32, u8)> = Vec::new();
-            for index in asked {
+            for index in requested_at {
                 let (order, copies) = fates.next().expect("a cycle");
                 coming.extend((0..copies).map(|copy| (order.wrapping_mul(copy.into()), index)));
             }
@@ -149,7 +149,7 @@ proptest! {
             if whole.is_some() {
                 break;
             }
-            let (again, given_up) = fetches.overdue(at(1_000 * round) + ASK_AGAIN);
+            let (again, given_up) = fetches.overdue(at(1_000 * round) + FETCH_RETRY_INTERVAL);
             if given_up > 0 {
                 // All fragments were lost eight times in a row.
                 return Ok(());
@@ -181,18 +181,18 @@ fn fetch_alternates_sources_and_gives_up() {
     let begin = |fetches: &mut Fetches, from| {
         fetches.begin(row(9, stamp(1, 1), 900), member(from), false, at(0))
     };
-    assert!(matches!(begin(&mut fetches, 1), Begin::Ask(wanted) if wanted.missing == 0b11));
-    assert_eq!(begin(&mut fetches, 2), Begin::UnderWay);
+    assert!(matches!(begin(&mut fetches, 1), Begin::Request(wanted) if wanted.missing == 0b11));
+    assert_eq!(begin(&mut fetches, 2), Begin::InFlight);
     assert_eq!(fetches.overdue(at(199)), (vec![], 0), "not yet");
-    let mut asked = Vec::new();
+    let mut requested_at = Vec::new();
     for round in 1.. {
         let (again, given_up) = fetches.overdue(at(200 * round));
         if given_up == 1 {
             break;
         }
-        asked.push(again[0].0.index.place());
+        requested_at.push(again[0].0.index.place());
     }
-    assert_eq!(asked, [2, 1, 2, 1, 2, 1, 2]);
+    assert_eq!(requested_at, [2, 1, 2, 1, 2, 1, 2]);
     assert!(fetches.is_empty());
 }
 
@@ -203,11 +203,11 @@ fn newer_version_replaces_a_running_fetch() {
     fetches.begin(row(9, stamp(1, 1), 900), member(1), false, at(0));
     assert!(matches!(
         fetches.begin(row(9, stamp(1, 2), 900), member(1), false, at(0)),
-        Begin::Ask(_)
+        Begin::Request(_)
     ));
     assert_eq!(
         fetches.begin(row(9, stamp(1, 1), 900), member(1), false, at(0)),
-        Begin::UnderWay,
+        Begin::InFlight,
         "an older one is no offers"
     );
     let first = old.fragment(0).expect("there");
@@ -220,12 +220,15 @@ fn newer_version_replaces_a_running_fetch() {
 #[test]
 fn concurrent_fetches_are_limited() {
     let mut fetches = Fetches::default();
-    let mut asked = |n: usize, len| {
+    let mut requested_at = |n: usize, len| {
         let begun = fetches.begin(row(n as u128, stamp(1, 1), len), member(1), false, at(0));
-        matches!(begun, Begin::Ask(_))
+        matches!(begun, Begin::Request(_))
     };
-    assert_eq!((0..100).filter(|&n| asked(n, 16_000)).count(), MAX_LARGE_FETCHES);
-    assert_eq!((100..500).filter(|&n| asked(n, 10)).count(), MAX_FETCHES - MAX_LARGE_FETCHES);
+    assert_eq!((0..100).filter(|&n| requested_at(n, 16_000)).count(), MAX_LARGE_FETCHES);
+    assert_eq!(
+        (100..500).filter(|&n| requested_at(n, 10)).count(),
+        MAX_FETCHES - MAX_LARGE_FETCHES
+    );
 }
 
 #[test]

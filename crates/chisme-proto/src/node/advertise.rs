@@ -11,29 +11,29 @@ impl Node {
     /// peer has seen comes first. It may be that of a NAT or a balancer, so it counts only if this host has it.
     pub(super) fn observed(&mut self, addr: SocketAddr) {
         let addr = canonical(addr);
-        self.me.observed = Some(addr);
+        self.local.observed = Some(addr);
         if !self.config.endpoint_is_guess {
-            if self.me.endpoints.of_family(addr) == Some(addr) {
-                self.me.is_reached = true;
+            if self.local.endpoints.of_family(addr) == Some(addr) {
+                self.local.is_reached = true;
             }
             return;
         }
-        if self.me.endpoints.contains(addr) {
-            self.me.is_reached = true;
+        if self.local.endpoints.contains(addr) {
+            self.local.is_reached = true;
         }
         let is_on_host = self.config.addresses.contains(&addr.ip());
         let may_be_on_host = is_on_host || self.config.addresses.is_empty();
-        if may_be_on_host && self.me.is_better(addr) {
-            self.me.endpoints.set(addr);
+        if may_be_on_host && self.local.is_better(addr) {
+            self.local.endpoints.set(addr);
             if !addr.ip().is_loopback() {
-                self.me.endpoints.drop_loopback();
+                self.local.endpoints.drop_loopback();
             }
             return;
         }
-        let is_first = self.me.witnessed.of_family(addr).is_none();
-        if is_first && (is_on_host || self.me.endpoints.contains(addr)) {
-            self.me.witnessed.set(addr);
-            self.me.endpoints.prefer(addr);
+        let is_first = self.local.witnessed.of_family(addr).is_none();
+        if is_first && (is_on_host || self.local.endpoints.contains(addr)) {
+            self.local.witnessed.set(addr);
+            self.local.endpoints.prefer(addr);
         }
     }
 
@@ -44,7 +44,7 @@ impl Node {
         }
         self.config.addresses = all;
         let mut has_lost_one = false;
-        for first in self.me.endpoints.iter() {
+        for first in self.local.endpoints.iter() {
             if !self.config.addresses.contains(&first.ip()) && !endpoints.contains(first) {
                 has_lost_one = true;
             }
@@ -52,18 +52,18 @@ impl Node {
         if self.config.endpoint_is_guess {
             self.prefer_known(&mut endpoints);
         }
-        if endpoints == self.me.endpoints {
+        if endpoints == self.local.endpoints {
             return;
         }
-        self.me.endpoints = endpoints;
+        self.local.endpoints = endpoints;
         if has_lost_one {
-            self.me.witnessed = Endpoints::default();
+            self.local.witnessed = Endpoints::default();
         }
-        if self.me.incarnation >= LAST_INCARNATION {
-            self.take_session_above(self.me.session);
+        if self.local.incarnation >= LAST_INCARNATION {
+            self.start_session_above(self.local.session);
         } else {
             // As if somebody had suspected this node.
-            self.me.incarnation = self.components.swim.refute(self.me.incarnation);
+            self.local.incarnation = self.components.swim.refute(self.local.incarnation);
             self.announce();
         }
         self.output(Output::Event(Event::SelfUpdated(self.local())));
@@ -72,19 +72,19 @@ impl Node {
     /// The address that peers know stays the first as long as this host has it. If it is lost, a new one of the same network
     /// takes its place.
     fn prefer_known(&self, endpoints: &mut Endpoints) {
-        for first in self.me.endpoints.iter() {
+        for first in self.local.endpoints.iter() {
             let has_it = self.config.addresses.contains(&first.ip());
             if has_it || endpoints.contains(first) {
                 endpoints.prefer(first);
                 continue;
             }
-            let in_network = endpoints.all().find(|addr| are_neighbours(addr.ip(), first.ip()));
+            let in_network = endpoints.all().find(|addr| share_subnet(addr.ip(), first.ip()));
             if let Some(addr) = in_network {
                 endpoints.prefer(addr);
             }
         }
         // Peers have seen this node there, perhaps before an interface was down for a moment.
-        if let Some(observed) = self.me.observed
+        if let Some(observed) = self.local.observed
             && self.config.addresses.contains(&observed.ip())
             && endpoints.contains(observed)
         {
@@ -94,7 +94,7 @@ impl Node {
 }
 
 /// Returns whether two addresses probably belong to one network. Most networks have at most this size.
-fn are_neighbours(one: IpAddr, other: IpAddr) -> bool {
+fn share_subnet(one: IpAddr, other: IpAddr) -> bool {
     match (one, other) {
         (IpAddr::V4(one), IpAddr::V4(other)) => one.octets()[..3] == other.octets()[..3],
         (IpAddr::V6(one), IpAddr::V6(other)) => one.segments()[..4] == other.segments()[..4],

@@ -20,26 +20,26 @@ impl Node {
             Command::Leave => self.leave(),
             Command::SetSiblings(siblings) => self.components.join.set_siblings(siblings),
             Command::Encrypt(encryption) => {
-                self.components.transport.keys.set_encryption(encryption)
+                self.components.security.keys.set_encryption(encryption)
             }
             Command::SetKeys(new) => {
-                let keys = &mut self.components.transport.keys;
+                let keys = &mut self.components.security.keys;
                 *keys = new.succeeding(keys.clone());
             }
-            Command::SetSaved(key) => self.components.transport.saved_key = Some(key),
+            Command::SetSaved(key) => self.components.security.saved_key = Some(key),
             Command::ChangeKeys { request, change } => {
-                self.run(|components, cx| components.transport.change_keys(request, change, cx));
+                self.run(|components, cx| components.security.change_keys(request, change, cx));
             }
             Command::EditRecord { request, edit } => self.edit_record(request, edit),
             Command::Publish { request, topic, data, kind } => self.run(|components, cx| {
-                components.messages.publish(request, topic, data, kind, cx);
+                components.pubsub.publish(request, topic, data, kind, cx);
             }),
-            Command::SetClock(unix_millis) => self.me.clock.set(unix_millis, self.now),
+            Command::SetClock(unix_millis) => self.local.clock.set(unix_millis, self.now),
             Command::SetAddresses { endpoints, all } => self.move_to(endpoints, all),
             Command::ResolveSeeds => self.output(Output::ResolveSeeds),
             Command::FollowContacts => {
-                if self.timers.at(Timer::Contacts).is_none() {
-                    self.run(|components, cx| components.contacts.due(cx));
+                if self.timers.at(Timer::Quorum).is_none() {
+                    self.run(|components, cx| components.quorum.due(cx));
                 }
             }
             Command::Assume(members) => self.assume(&members),
@@ -62,7 +62,7 @@ impl Node {
     }
 
     fn edit_record(&mut self, request: RequestId, edit: RecordEdit) {
-        let result = self.run(|components, cx| components.records.edit(edit, cx));
+        let result = self.run(|components, cx| components.metadata.edit(edit, cx));
         if result == Ok(true) {
             self.output(Output::Event(Event::SelfUpdated(self.local())));
         }
@@ -72,7 +72,7 @@ impl Node {
     /// Adds members that the embedder vouches for. Others do not hear of them.
     fn assume(&mut self, members: &[Identity]) {
         for member in members {
-            if member.name == self.me.name || !member.endpoints.are_usable() {
+            if member.name == self.local.name || !member.endpoints.are_usable() {
                 continue;
             }
             let alive = Status::new(MemberState::Alive, 0);
@@ -81,17 +81,17 @@ impl Node {
                 self.counters.updates_withheld += 1;
                 continue;
             }
-            let id = self.take_update(&update, Spread::No);
+            let id = self.accept_update(&update, Spread::No);
             self.members.note_answer(&id);
             if let Some(entry) = self.members.at(id.index)
-                && let Some(path) = self.me.address_of(entry)
+                && let Some(path) = self.local.address_of(entry)
             {
                 self.set_path(id, path);
             }
         }
         // These members have not joined just now.
         self.members.churn = Churn::default();
-        self.run(|components, cx| components.sync.compare_at_leisure(cx));
+        self.run(|components, cx| components.anti_entropy.postpone_round(cx));
     }
 
     fn admits_assumed(&mut self, update: &Update) -> bool {
@@ -100,7 +100,7 @@ impl Node {
         {
             return false;
         }
-        let judgement = self.admission().judge(update);
-        self.admit_or_ask(update, judgement)
+        let verdict = self.admission().check(update);
+        self.admit_or_verify(update, verdict)
     }
 }

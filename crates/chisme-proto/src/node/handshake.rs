@@ -13,7 +13,7 @@ impl Node {
     /// Dials addresses to compare views. With a member, its limit for unrequested datagrams applies.
     pub(super) fn dial(&mut self, addrs: Vec<SocketAddr>, member: Option<Id>) {
         if let Some(member) = member
-            && !self.components.transport.unrequested.allow(member.index, self.now)
+            && !self.components.security.unrequested.allow(member.index, self.now)
         {
             return;
         }
@@ -22,10 +22,10 @@ impl Node {
         }
     }
 
-    pub(super) fn take_hello_ack(&mut self, peer: &Peer, ack: &HelloAck) {
-        match self.run(|components, cx| components.join.take_hello_ack(peer, ack, cx)) {
+    pub(super) fn handle_hello_ack(&mut self, peer: &Peer, ack: &HelloAck) {
+        match self.run(|components, cx| components.join.handle_hello_ack(peer, ack, cx)) {
             None => {}
-            Some(NextStep::GoAbove(session)) => self.go_above(session),
+            Some(NextStep::Supersede(session)) => self.supersede_session(session),
             Some(NextStep::Prove) => {
                 // The Proof names the endpoint that is corrected here.
                 self.observed(ack.observed);
@@ -35,33 +35,33 @@ impl Node {
     }
 
     /// Lets a newcomer in, if nothing speaks against it.
-    pub(super) fn take_proof(&mut self, newcomer: Newcomer) {
-        let admitted = self.run(|components, cx| components.join.take_proof(newcomer, cx));
+    pub(super) fn handle_proof(&mut self, newcomer: Newcomer) {
+        let admitted = self.run(|components, cx| components.join.handle_proof(newcomer, cx));
         let Some(Newcomer { peer, proof }) = admitted else { return };
         self.observed(proof.to);
         let welcome = Body::Welcome(Welcome { nonce: proof.nonce });
         self.send(peer.from, peer.session, &welcome, Carrier::Datagram);
         // The newcomer asks for what it lacks, and tells what this node lacks.
         if let Some(id) = self.admit_proven(&peer) {
-            self.components.gossip.welcomed(id, self.now);
+            self.components.broadcast.welcomed(id, self.now);
         }
     }
 
-    pub(super) fn take_welcome(&mut self, peer: &Peer, welcome: &Welcome) {
+    pub(super) fn handle_welcome(&mut self, peer: &Peer, welcome: &Welcome) {
         let Some(from) = self.components.join.proved_address(peer, welcome) else { return };
         let peer = &Peer { from, ..peer.clone() };
         // This node asks for what the peer knows.
         if let Some(id) = self.admit_proven(peer) {
-            self.run(|components, cx| components.sync.compare(id, cx));
+            self.run(|components, cx| components.anti_entropy.compare(id, cx));
         }
         self.run(|components, cx| components.join.welcomed(peer, welcome.nonce, cx));
     }
 
-    pub(super) fn take_refusal(&mut self, peer: &Peer, refusal: &RefusalBody) {
+    pub(super) fn handle_refusal(&mut self, peer: &Peer, refusal: &RefusalBody) {
         let is_key_revoked =
-            self.run(|components, cx| components.join.take_refusal(peer, refusal, cx));
+            self.run(|components, cx| components.join.handle_refusal(peer, refusal, cx));
         if is_key_revoked {
-            self.run(|components, cx| components.transport.own_key_revoked(cx));
+            self.run(|components, cx| components.security.own_key_revoked(cx));
         }
     }
 
@@ -79,10 +79,10 @@ impl Node {
 }
 
 impl Components {
-    pub(super) fn take_hello(&mut self, peer: &Peer, hello: &Hello, cx: &mut Context<'_>) {
-        if self.transport.may_answer_hello(peer, hello, cx) {
-            let newest = self.transport.newest_session(peer.hash, cx);
-            self.join.take_hello(peer, hello, newest, cx);
+    pub(super) fn handle_hello(&mut self, peer: &Peer, hello: &Hello, cx: &mut Context<'_>) {
+        if self.security.may_answer_hello(peer, hello, cx) {
+            let newest = self.security.newest_session(peer.hash, cx);
+            self.join.handle_hello(peer, hello, newest, cx);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Changes of the member table. All components hear of them.
+//! Applies changes to the member table, and notifies the components.
 
 use std::net::SocketAddr;
 
@@ -12,8 +12,8 @@ use crate::wire::Update;
 use crate::{Endpoints, Output};
 
 impl Node {
-    /// Applies an update that the filter has let through.
-    pub(super) fn take_update(&mut self, update: &Update, spread: Spread) -> Id {
+    /// Applies an update that admission has accepted.
+    pub(super) fn accept_update(&mut self, update: &Update, spread: Spread) -> Id {
         let id = match self.members.find(update.hash()) {
             Some(entry) => Id { session: update.session, index: entry.id().index },
             None => self.members.insert(update.name.clone(), update.session, update.endpoints),
@@ -99,17 +99,17 @@ impl Node {
         let Some(entry) = self.members.exactly(&id) else { return };
         let hash = entry.hash();
         self.members.remove(id.index);
-        self.components.detector.forget(id.index);
-        self.components.transport.windows.forget(hash);
+        self.components.verifier.forget(id.index);
+        self.components.security.windows.forget(hash);
         self.counters.tombstones_forgotten += 1;
     }
 
-    /// A member has answered a question of this node, so no other member can have invented it.
+    /// A member has answered a probe of this node, so no other member can have invented it.
     pub(super) fn member_answered(&mut self, id: &Id) {
         self.members.note_answer(id);
         self.run(|components, cx| {
-            components.contacts.answered(cx);
-            components.detector.learn_kernel(id, cx);
+            components.quorum.answered(cx);
+            components.verifier.learn_kernel(id, cx);
         });
         self.end_probe_as_answered(id);
     }
@@ -135,9 +135,9 @@ impl Node {
         let may_not_last = self.members.set_path(&id, path);
         if may_not_last {
             let is_first = old_path.is_none();
-            let waits = self.run(|components, cx| components.paths.tell_later(id, is_first, cx));
+            let waits = self.run(|components, cx| components.paths.publish_later(id, is_first, cx));
             if !waits {
-                self.tell_path(&id);
+                self.publish_path(&id);
             }
         }
         if old_path != Some(path) {
@@ -149,8 +149,8 @@ impl Node {
     }
 
     /// Tells users at which address a member answers.
-    pub(super) fn tell_path(&mut self, id: &Id) {
-        let events = self.members.tell_path(id, self.now);
+    pub(super) fn publish_path(&mut self, id: &Id) {
+        let events = self.members.publish_path(id, self.now);
         self.publish(events);
     }
 }
@@ -158,10 +158,10 @@ impl Node {
 impl Components {
     /// Hands a change to the components that need it.
     fn on_change(&mut self, change: &StatusChange, cx: &mut Context<'_>) {
-        self.detector.on_change(change, cx);
-        self.sync.on_change(change, cx);
-        self.gossip.on_change(change, cx);
-        self.messages.on_change(change, cx);
+        self.verifier.on_change(change, cx);
+        self.anti_entropy.on_change(change, cx);
+        self.broadcast.on_change(change, cx);
+        self.pubsub.on_change(change, cx);
         self.swim.set_timer(cx);
         reconnect::on_change(change, cx);
         let is_up = change.status.is_up();

@@ -31,7 +31,7 @@ impl Node {
 
     /// Sends a body to a process.
     pub(super) fn send(&mut self, to: SocketAddr, session: Session, body: &Body<'_>, by: Carrier) {
-        let bytes = self.run(|components, cx| components.transport.seal(session, body, None, cx));
+        let bytes = self.run(|components, cx| components.security.seal(session, body, None, cx));
         self.output(match by {
             Carrier::Datagram => Output::Transmit { to, bytes, question: None },
             Carrier::NewSocket => Output::AskAnew { to, bytes },
@@ -40,7 +40,7 @@ impl Node {
     }
 
     /// Sends a body to a member on its path, with a digest of what this node knows. If the path is unknown, the datagram
-    /// waits for it. The question names the datagram, if the host of the member may refuse it.
+    /// waits for it. The probe names the datagram, if the host of the member may refuse it.
     pub(super) fn send_to(
         &mut self,
         to: &Id,
@@ -51,7 +51,7 @@ impl Node {
         let Some(entry) = self.members.at(to.index) else { return };
         let path = entry.path();
         let bytes =
-            self.run(|components, cx| components.transport.seal(to.session, body, digest, cx));
+            self.run(|components, cx| components.security.seal(to.session, body, digest, cx));
         match path {
             Some(to) => self.output(Output::Transmit { to, bytes, question }),
             // Its place is for membership. The message comes on another way, or is repeated.
@@ -67,10 +67,10 @@ impl Node {
     }
 
     /// Applies the MTU if it has changed. foca must restart to write packets of another length.
-    pub(super) fn follow_longest(&mut self) {
+    pub(super) fn apply_mtu(&mut self) {
         let longest = self.components.mtu.mtu;
-        if longest != self.me.longest {
-            self.me.longest = longest;
+        if longest != self.local.mtu {
+            self.local.mtu = longest;
             self.run(|components, cx| components.swim.restart(cx));
         }
     }
@@ -82,11 +82,11 @@ impl Node {
         if self.members.at(to.index).is_some_and(|entry| entry.path().is_none()) {
             self.run(|components, cx| components.paths.search(&to, cx));
         } else {
-            let digest = self.run(|_, cx| cx.digest_with_me().to_u64());
+            let digest = self.run(|_, cx| cx.cluster_digest().to_u64());
             let body = Body::Swim(ping.packet.as_slice().into());
             self.send_to(&to, &body, Some(digest), None);
             self.run(|components, cx| components.paths.try_better(&to, cx));
         }
-        self.run(|components, cx| components.detector.probe_started(ping, cx));
+        self.run(|components, cx| components.verifier.probe_started(ping, cx));
     }
 }

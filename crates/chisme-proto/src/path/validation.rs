@@ -1,12 +1,12 @@
-//! Finds the address at which a member answers this node: its path.
+//! Path validation: finds the address at which a member answers this node.
 //!
-//! Each question is an Echo with a token of its own, so an answer proves the address to which the question went, wherever
+//! Each probe is an Echo with a token of its own, so an answer proves the address to which the probe went, wherever
 //! the answer comes from (RFC 9000, section 8.2). An address that has not answered gets no datagrams for the member but
-//! such questions. So no member can make the others send to a victim. Like a Ping, a question tells a member that it is
+//! such probes. So no member can make the others send to a victim. Like a Ping, a probe tells a member that it is
 //! suspect or down here.
 //!
-//! There are four occasions to ask. The path is unknown ([`search`](Paths::search)), or a probe got no answer there
-//! ([`ask_elsewhere`](Paths::ask_elsewhere)). Datagrams come from another address ([`check_source`](Paths::check_source)).
+//! There are four occasions to probe. The path is unknown ([`search`](Paths::search)), or a probe got no answer there
+//! ([`probe_other_addresses`](Paths::ask_elsewhere)). Datagrams come from another address ([`check_source`](Paths::check_source)).
 //! Or an address may work again that the member names before its path ([`try_better`](Paths::try_better)).
 
 use std::collections::{BTreeMap, VecDeque};
@@ -16,74 +16,74 @@ use std::time::Duration;
 use rand::RngExt;
 
 use crate::context::{Context, Timer};
-use crate::limit::{Budget, OncePer, Rate};
+use crate::limit::{OncePer, Rate, RateLimiter};
 use crate::membership::{Entry, Peer};
 use crate::types::{Id, Index};
 use crate::wire::{Body, Echo, Token};
 use crate::{Instant, MemberState, Session, Usage};
 
-/// The limit of questions that wait for an answer, and how long each waits.
-const MAX_ASKED: usize = 1_024;
-const PATIENCE: Duration = Duration::from_secs(10);
+/// The limit of probes that wait for an answer, and how long each waits.
+const MAX_PROBES: usize = 1_024;
+const PATH_PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The limit of searches for the path of a member, and of datagrams that wait for each path.
 const MAX_SEARCHES: usize = 256;
-const MAX_WAITING: usize = 2;
+const MAX_HELD_DATAGRAMS: usize = 2;
 
-/// The questions to one host at addresses that have not answered yet, and to all of them. A faulty member may invent thousands
+/// The probes to one host at addresses that have not answered yet, and to all of them. A faulty member may invent thousands
 /// of members at the address of a victim.
-const UNPROVED_AT_ONE: Rate = Rate { per_second: 50, burst: 500 };
-const UNPROVED: Rate = Rate { per_second: 2_000, burst: 4_000 };
+const UNVALIDATED_RATE_PER_HOST: Rate = Rate { per_second: 50, burst: 500 };
+const UNVALIDATED_RATE: Rate = Rate { per_second: 2_000, burst: 4_000 };
 
-/// The shortest time between two rounds of questions to a member without a path. Each round needs a caller. It is shorter than
-/// the longest pause between two Pings of the detector, or else a probe would ask only half as often.
-const ASK_AGAIN: Duration = Duration::from_millis(100);
+/// The shortest time between two rounds of probes to a member without a path. Each round needs a caller. It is shorter than
+/// the longest pause between two Pings of the verifier, or else a probe would ask only half as often.
+const SEARCH_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long a datagram waits for the path of its member.
-const SEARCH: Duration = Duration::from_secs(1);
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long the path may be silent before this node asks at another source address.
-const SILENT: Duration = Duration::from_millis(100);
+const PATH_SILENCE_THRESHOLD: Duration = Duration::from_millis(100);
 
 /// How often a member is asked because its datagrams come from another address than its path.
-const CHECK_SOURCE: Duration = Duration::from_millis(500);
+const SOURCE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long a source address counts at which a member has not answered.
-const SEEN: Duration = Duration::from_secs(60);
+const SOURCE_LIFETIME: Duration = Duration::from_secs(60);
 
 /// How often a member is asked at an address that it names before its present path. NATs remember an idle flow for two minutes
 /// or three, and a flow to a place where the member is no more must end.
-const TRY_BETTER: Duration = Duration::from_secs(200);
+const BETTER_PATH_INTERVAL: Duration = Duration::from_secs(200);
 
 /// Before users hear of a new path, the member is asked so many times at the addresses that it names before that one.
 /// Otherwise each lost datagram could change what users see.
-const TRIES_BEFORE_TELLING: u8 = 5;
-const TRY_PERIOD: Duration = Duration::from_secs(1);
+const PROBES_BEFORE_PUBLISHING: u8 = 5;
+const PENDING_PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The questions to members, and what waits for their answers.
+/// The probes to members, and what waits for their answers.
 #[derive(Debug)]
 pub(crate) struct Paths {
-    /// The oldest question first.
-    asked: VecDeque<OpenEcho>,
+    /// The oldest probe first.
+    probes: VecDeque<PathProbe>,
     searches: BTreeMap<Index, Search>,
     checked_source: OncePer<Index>,
     tried_better: OncePer<Index>,
-    unproved: Budget,
+    unvalidated: RateLimiter,
     /// The members with a new path that users do not know yet. The one that is due first comes first.
-    untold: VecDeque<Untold>,
+    pending: VecDeque<PendingPath>,
 }
 
 /// A new path that may not last.
 #[derive(Debug)]
-struct Untold {
+struct PendingPath {
     member: Id,
     at: Instant,
     tries: u8,
 }
 
-/// A question to one address.
+/// A probe to one address.
 #[derive(Debug)]
-struct OpenEcho {
+struct PathProbe {
     token: Token,
     member: Index,
     session: Session,
@@ -95,9 +95,9 @@ struct OpenEcho {
 #[derive(Debug)]
 struct Search {
     session: Session,
-    asked_at: Instant,
-    /// Whether the last questions have told the member that it is suspected.
-    tells_suspicion: bool,
+    probed_at: Instant,
+    /// Whether the last probes have told the member that it is suspected.
+    carries_suspicion: bool,
     /// Sealed datagrams, the oldest first.
     datagrams: Vec<Vec<u8>>,
 }
@@ -105,23 +105,28 @@ struct Search {
 impl Paths {
     pub(crate) fn new(now: Instant) -> Self {
         Self {
-            asked: VecDeque::new(),
+            probes: VecDeque::new(),
             searches: BTreeMap::new(),
-            checked_source: OncePer::new(CHECK_SOURCE, MAX_ASKED),
-            tried_better: OncePer::new(TRY_BETTER, MAX_ASKED),
-            unproved: Budget::new(UNPROVED_AT_ONE, MAX_ASKED, UNPROVED, now),
-            untold: VecDeque::new(),
+            checked_source: OncePer::new(SOURCE_CHECK_INTERVAL, MAX_PROBES),
+            tried_better: OncePer::new(BETTER_PATH_INTERVAL, MAX_PROBES),
+            unvalidated: RateLimiter::new(
+                UNVALIDATED_RATE_PER_HOST,
+                MAX_PROBES,
+                UNVALIDATED_RATE,
+                now,
+            ),
+            pending: VecDeque::new(),
         }
     }
 
     pub(crate) fn usage(&self) -> [Usage; 6] {
         [
-            Usage::new("paths_asked", self.asked.len(), MAX_ASKED),
+            Usage::new("paths_asked", self.probes.len(), MAX_PROBES),
             Usage::new("paths_searched", self.searches.len(), MAX_SEARCHES),
             self.checked_source.usage("sources_checked"),
             self.tried_better.usage("better_paths_tried"),
-            Usage::new("paths_untold", self.untold.len(), MAX_ASKED),
-            self.unproved.usage("hosts_asked"),
+            Usage::new("paths_untold", self.pending.len(), MAX_PROBES),
+            self.unvalidated.usage("hosts_asked"),
         ]
     }
 
@@ -129,7 +134,7 @@ impl Paths {
     pub(crate) fn hold(&mut self, to: &Id, datagram: Vec<u8>, cx: &mut Context<'_>) {
         self.search(to, cx);
         let Some(search) = self.searches.get_mut(&to.index) else { return };
-        if search.datagrams.len() >= MAX_WAITING {
+        if search.datagrams.len() >= MAX_HELD_DATAGRAMS {
             search.datagrams.remove(0);
         }
         search.datagrams.push(datagram);
@@ -144,25 +149,30 @@ impl Paths {
         let mut datagrams = Vec::new();
         let mut is_first = true;
         if let Some(known) = self.searches.remove(&to.index) {
-            let age = now.saturating_since(known.asked_at);
-            let has_news = is_suspect && !known.tells_suspicion;
-            if known.session == to.session && age < ASK_AGAIN && !has_news {
+            let age = now.saturating_since(known.probed_at);
+            let is_newly_suspect = is_suspect && !known.carries_suspicion;
+            if known.session == to.session && age < SEARCH_RETRY_INTERVAL && !is_newly_suspect {
                 self.searches.insert(to.index, known);
                 return;
             }
-            if known.session == to.session && age < SEARCH {
+            if known.session == to.session && age < SEARCH_TIMEOUT {
                 datagrams = known.datagrams;
                 is_first = false;
             }
         }
         if self.searches.len() >= MAX_SEARCHES {
-            self.searches.retain(|_, search| now.saturating_since(search.asked_at) < SEARCH);
+            self.searches
+                .retain(|_, search| now.saturating_since(search.probed_at) < SEARCH_TIMEOUT);
         }
         if self.searches.len() >= MAX_SEARCHES {
             return;
         }
-        let search =
-            Search { session: to.session, asked_at: now, tells_suspicion: is_suspect, datagrams };
+        let search = Search {
+            session: to.session,
+            probed_at: now,
+            carries_suspicion: is_suspect,
+            datagrams,
+        };
         self.searches.insert(to.index, search);
         let mut addrs = addresses(entry, cx);
         if is_first {
@@ -175,14 +185,16 @@ impl Paths {
     /// The path of a member is known. Returns the datagrams that have waited for it.
     pub(crate) fn take_held(&mut self, member: &Id, now: Instant) -> Vec<Vec<u8>> {
         let Some(search) = self.searches.remove(&member.index) else { return Vec::new() };
-        if search.session != member.session || now.saturating_since(search.asked_at) >= SEARCH {
+        if search.session != member.session
+            || now.saturating_since(search.probed_at) >= SEARCH_TIMEOUT
+        {
             return Vec::new();
         }
         search.datagrams
     }
 
     /// Asks a member that does not answer on its path at all its addresses. Does nothing if it has no other.
-    pub(crate) fn ask_elsewhere(&mut self, to: &Id, cx: &mut Context<'_>) {
+    pub(crate) fn probe_other_addresses(&mut self, to: &Id, cx: &mut Context<'_>) {
         let Some(entry) = cx.members.at(to.index) else { return };
         if entry.path().is_none() {
             return self.search(to, cx);
@@ -203,14 +215,14 @@ impl Paths {
         from: SocketAddr,
         cx: &mut Context<'_>,
     ) {
-        if let Some(age) = self.age_of_question(member, from, cx.now)
-            && age < SEARCH
+        if let Some(age) = self.age_of_probe(member, from, cx.now)
+            && age < SEARCH_TIMEOUT
         {
             return;
         }
-        match self.age_of_question(member, path, cx.now) {
-            Some(age) if age < SILENT => {}
-            Some(age) if age < SEARCH => self.send_echos(member, vec![path, from], cx),
+        match self.age_of_probe(member, path, cx.now) {
+            Some(age) if age < PATH_SILENCE_THRESHOLD => {}
+            Some(age) if age < SEARCH_TIMEOUT => self.send_echos(member, vec![path, from], cx),
             _ => {
                 if self.checked_source.allow(member.index, cx.now) {
                     self.send_echos(member, vec![path], cx);
@@ -219,27 +231,32 @@ impl Paths {
         }
     }
 
-    /// Returns how long the last question to a member at an address has waited for its answer.
-    fn age_of_question(&self, member: &Id, addr: SocketAddr, now: Instant) -> Option<Duration> {
-        let mut questions = self.asked.iter().rev();
-        let asked = questions.find(|asked| asked.member == member.index && asked.addr == addr)?;
-        Some(now.saturating_since(asked.at))
+    /// Returns how long the last probe to a member at an address has waited for its answer.
+    fn age_of_probe(&self, member: &Id, addr: SocketAddr, now: Instant) -> Option<Duration> {
+        let mut probes = self.probes.iter().rev();
+        let probe = probes.find(|probe| probe.member == member.index && probe.addr == addr)?;
+        Some(now.saturating_since(probe.at))
     }
 
     /// Users hear of the new path of a member, unless it answers at a better address in the next seconds. Returns false if
     /// there is no room to wait for that.
     ///
     /// Users hear of the first path of a member after one try, because until then they know only what the member names.
-    pub(crate) fn tell_later(&mut self, member: Id, is_first: bool, cx: &mut Context<'_>) -> bool {
-        if self.untold.iter().any(|known| known.member == member) {
+    pub(crate) fn publish_later(
+        &mut self,
+        member: Id,
+        is_first: bool,
+        cx: &mut Context<'_>,
+    ) -> bool {
+        if self.pending.iter().any(|known| known.member == member) {
             return true;
         }
-        self.untold.retain(|known| known.member.index != member.index);
-        if self.untold.len() >= MAX_ASKED {
+        self.pending.retain(|known| known.member.index != member.index);
+        if self.pending.len() >= MAX_PROBES {
             return false;
         }
-        let tries = if is_first { TRIES_BEFORE_TELLING - 1 } else { 0 };
-        self.untold.push_front(Untold { member, at: cx.now, tries });
+        let tries = if is_first { PROBES_BEFORE_PUBLISHING - 1 } else { 0 };
+        self.pending.push_front(PendingPath { member, at: cx.now, tries });
         cx.timers.set_earlier(Timer::Paths, cx.now);
         true
     }
@@ -247,18 +264,18 @@ impl Paths {
     /// Asks members with a new path at their better addresses once more. Returns a member that has not answered there: users
     /// hear of its path now. Others may be due, too, so call this again until it returns none.
     pub(crate) fn due(&mut self, cx: &mut Context<'_>) -> Option<Id> {
-        while let Some(next) = self.untold.pop_front() {
+        while let Some(next) = self.pending.pop_front() {
             if next.at > cx.now {
                 cx.timers.set(Timer::Paths, next.at);
-                self.untold.push_front(next);
+                self.pending.push_front(next);
                 return None;
             }
-            if next.tries == TRIES_BEFORE_TELLING {
+            if next.tries == PROBES_BEFORE_PUBLISHING {
                 return Some(next.member);
             }
-            self.ask_better(&next.member, cx);
-            let at = cx.now + TRY_PERIOD;
-            self.untold.push_back(Untold { at, tries: next.tries + 1, ..next });
+            self.probe_better(&next.member, cx);
+            let at = cx.now + PENDING_PROBE_INTERVAL;
+            self.pending.push_back(PendingPath { at, tries: next.tries + 1, ..next });
         }
         None
     }
@@ -268,11 +285,11 @@ impl Paths {
         let Some(entry) = cx.members.at(to.index) else { return };
         let Some(path) = entry.path() else { return };
         if entry.endpoints().rank(path) > 0 && self.tried_better.allow(to.index, cx.now) {
-            self.ask_better(to, cx);
+            self.probe_better(to, cx);
         }
     }
 
-    fn ask_better(&mut self, to: &Id, cx: &mut Context<'_>) {
+    fn probe_better(&mut self, to: &Id, cx: &mut Context<'_>) {
         let Some(entry) = cx.members.at(to.index) else { return };
         let Some(path) = entry.path() else { return };
         let rank = entry.endpoints().rank(path);
@@ -282,7 +299,7 @@ impl Paths {
     }
 
     /// Asks a member on its path, or where it may be. So it hears that it is down here.
-    pub(crate) fn ask_on_path(&mut self, to: &Id, cx: &mut Context<'_>) {
+    pub(crate) fn probe_path(&mut self, to: &Id, cx: &mut Context<'_>) {
         let Some(entry) = cx.members.at(to.index) else { return };
         let mut addrs = addresses(entry, cx);
         if entry.path().is_some() {
@@ -297,24 +314,24 @@ impl Paths {
     fn send_echos(&mut self, to: &Id, addrs: Vec<SocketAddr>, cx: &mut Context<'_>) {
         let Some(entry) = cx.members.at(to.index) else { return };
         let to_exceed = entry.status.incarnation_to_exceed();
-        while let Some(oldest) = self.asked.front()
-            && cx.now.saturating_since(oldest.at) >= PATIENCE
+        while let Some(oldest) = self.probes.front()
+            && cx.now.saturating_since(oldest.at) >= PATH_PROBE_TIMEOUT
         {
-            self.asked.pop_front();
+            self.probes.pop_front();
         }
         for addr in addrs {
             if !cx.allows(addr) {
                 continue;
             }
             let host = SocketAddr::new(addr.ip(), 0);
-            if entry.path() != Some(addr) && !self.unproved.allow(host, cx.now) {
+            if entry.path() != Some(addr) && !self.unvalidated.allow(host, cx.now) {
                 continue;
             }
-            if self.asked.len() >= MAX_ASKED {
-                self.asked.pop_front();
+            if self.probes.len() >= MAX_PROBES {
+                self.probes.pop_front();
             }
             let token = Token(cx.rng.random());
-            self.asked.push_back(OpenEcho {
+            self.probes.push_back(PathProbe {
                 token,
                 member: to.index,
                 session: to.session,
@@ -327,23 +344,23 @@ impl Paths {
     }
 
     /// A process has answered an Echo. Returns the member and the address that are proved by it.
-    pub(crate) fn take_echo_reply(
+    pub(crate) fn handle_echo_reply(
         &mut self,
         peer: &Peer,
         token: Token,
         cx: &Context<'_>,
     ) -> Option<(Id, SocketAddr)> {
-        let mut questions = self.asked.iter();
+        let mut probes = self.probes.iter();
         let place =
-            questions.position(|asked| asked.token == token && asked.session == peer.session)?;
-        let OpenEcho { member, addr, .. } = self.asked.remove(place)?;
+            probes.position(|probe| probe.token == token && probe.session == peer.session)?;
+        let PathProbe { member, addr, .. } = self.probes.remove(place)?;
         // Another process may have the name by now.
         let entry = cx.members.in_session(peer.hash, peer.session)?;
         if entry.id().index != member {
             return None;
         }
         let rank = entry.endpoints().rank(addr);
-        self.asked.retain(|other| {
+        self.probes.retain(|other| {
             if other.member != member || other.addr == addr {
                 // A later answer from the same address may refute a suspicion.
                 return true;
@@ -357,14 +374,14 @@ impl Paths {
 
 /// Returns all addresses at which a member may be: those that it names, where it has answered, and where it was seen.
 fn addresses(entry: &Entry, cx: &Context<'_>) -> Vec<SocketAddr> {
-    let mut all = cx.me.candidates(&entry.endpoints());
+    let mut all = cx.local.candidates(&entry.endpoints());
     if let Some(path) = entry.path()
         && !all.contains(&path)
     {
         all.push(path);
     }
     if let Some((source, at)) = entry.seen()
-        && cx.now.saturating_since(at) < SEEN
+        && cx.now.saturating_since(at) < SOURCE_LIFETIME
         && !all.contains(&source)
     {
         all.push(source);

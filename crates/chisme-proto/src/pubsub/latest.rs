@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::types::{Digest, MAX_LATEST_BYTES, MAX_LATEST_TOPICS, NameHash};
-use crate::wire::{LatestRow, Sent};
+use crate::wire::{LatestRow, MessagePart};
 use crate::{NodeName, Session, Usage};
 
 #[derive(Debug, Default)]
@@ -54,7 +54,7 @@ impl Latest {
 
     /// Adds a message, unless a later one is known. The higher version counts, of two equal ones the higher name, and of two
     /// processes with that name the newer one.
-    pub(super) fn put(&mut self, from: &NodeName, sent: &Sent) -> Put {
+    pub(super) fn put(&mut self, from: &NodeName, sent: &MessagePart) -> Put {
         if let Some(known) = self.topics.get(&sent.topic) {
             let known = (known.sent.version, &known.from, known.sent.origin.session);
             if known >= (sent.version, from, sent.origin.session) {

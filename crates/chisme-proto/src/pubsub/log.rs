@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use crate::wire::{MissingRange, Origin, Sent};
+use crate::wire::{MessagePart, MissingRange, Origin};
 use crate::{Instant, Usage};
 
 /// How long messages are kept, and how many bytes of them.
-pub(super) const KEPT_FOR: Duration = Duration::from_secs(60);
-const MAX_BYTES: usize = 1024 * 1024;
+pub(super) const MESSAGE_RETENTION: Duration = Duration::from_secs(60);
+const MAX_LOG_BYTES: usize = 1024 * 1024;
 
 /// What each message takes besides topic and data.
-const BYTES_BESIDE: usize = 64;
+const MESSAGE_OVERHEAD: usize = 64;
 
 /// The limit of gaps for which a node asks at one time.
 const MAX_RANGES: usize = 16;
@@ -28,23 +28,23 @@ pub(super) struct Log {
 
 #[derive(Debug)]
 struct Kept {
-    sent: Sent,
+    sent: MessagePart,
     arrived: Instant,
 }
 
 impl Log {
     pub(super) fn usage(&self) -> Usage {
-        Usage::new("message_bytes", self.bytes, MAX_BYTES)
+        Usage::new("message_bytes", self.bytes, MAX_LOG_BYTES)
     }
 
-    pub(super) fn add(&mut self, sent: Sent, now: Instant) {
+    pub(super) fn add(&mut self, sent: MessagePart, now: Instant) {
         let key = (sent.origin, sent.number);
-        self.bytes += sent.len() + BYTES_BESIDE;
+        self.bytes += sent.len() + MESSAGE_OVERHEAD;
         self.order.push_back(key);
         self.kept.insert(key, Kept { sent, arrived: now });
         while let Some(arrived) = self.oldest() {
-            let is_old = now.saturating_since(arrived) >= KEPT_FOR;
-            if !is_old && self.bytes <= MAX_BYTES {
+            let is_old = now.saturating_since(arrived) >= MESSAGE_RETENTION;
+            if !is_old && self.bytes <= MAX_LOG_BYTES {
                 break;
             }
             if !is_old {
@@ -57,7 +57,7 @@ impl Log {
     /// Drops the messages that are too old.
     pub(super) fn tidy(&mut self, now: Instant) {
         while let Some(arrived) = self.oldest()
-            && now.saturating_since(arrived) >= KEPT_FOR
+            && now.saturating_since(arrived) >= MESSAGE_RETENTION
         {
             self.drop_oldest();
         }
@@ -71,16 +71,16 @@ impl Log {
         if let Some(key) = self.order.pop_front()
             && let Some(kept) = self.kept.remove(&key)
         {
-            self.bytes -= kept.sent.len() + BYTES_BESIDE;
+            self.bytes -= kept.sent.len() + MESSAGE_OVERHEAD;
         }
     }
 
-    pub(super) fn get(&self, origin: Origin, number: u64) -> Option<&Sent> {
+    pub(super) fn get(&self, origin: Origin, number: u64) -> Option<&MessagePart> {
         self.kept.get(&(origin, number)).map(|kept| &kept.sent)
     }
 
     /// Returns the data of a message that begins with this part. None if other parts are missing.
-    pub(super) fn whole(&self, first: &Sent) -> Option<Vec<u8>> {
+    pub(super) fn whole(&self, first: &MessagePart) -> Option<Vec<u8>> {
         let mut data = first.data.to_vec();
         for number in first.number + 1..=first.last_part() {
             data.extend_from_slice(&self.get(first.origin, number)?.data);
@@ -89,7 +89,7 @@ impl Log {
     }
 
     /// Returns the messages of a range that are kept.
-    pub(super) fn range(&self, range: &MissingRange) -> impl Iterator<Item = &Sent> {
+    pub(super) fn range(&self, range: &MissingRange) -> impl Iterator<Item = &MessagePart> {
         let MissingRange { origin, first, last } = *range;
         self.kept.range((origin, first)..=(origin, last)).map(|(_, kept)| &kept.sent)
     }

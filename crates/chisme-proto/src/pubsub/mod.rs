@@ -1,9 +1,9 @@
-//! Messages to all members. If one does not arrive, its readers are told that messages of its sender are missing.
+//! Publish and subscribe: messages to all members. If one does not arrive, its readers are told that messages of its sender are missing.
 //!
 //! Each sender numbers its messages, and sends them until two others have them (`publish`). A node that gets a new one forwards it to its neighbours, once. It keeps the last
 //! messages (`log`), sees from the numbers which ones it lacks, and asks others for them (`repair`). No later number shows
 //! that the last message of a sender is missing. So nodes compare the last numbers of all senders for 100 s after
-//! each message (`compare`). At rest, messages cost no bytes.
+//! each message (`sequence_sync`). At rest, messages cost no bytes.
 
 mod latest;
 mod log;
@@ -18,50 +18,50 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::context::{Context, Spread, Timer};
-use crate::limit::{Budget, Rate};
-use crate::membership::{Me, Peer};
+use crate::limit::{Rate, RateLimiter};
+use crate::membership::{LocalMember, Peer};
 use crate::types::Id;
 use crate::wire::envelope::MAX_DATAGRAM;
-use crate::wire::{Body, MessageBody, Origin, Sent, encoded_len};
+use crate::wire::{Body, MessageBody, MessagePart, Origin, encoded_len};
 use crate::{Instant, MessageKind, NodeName, Output, Received, Usage};
 use latest::{Latest, Put};
-use log::{KEPT_FOR, Log};
-use publish::{Early, MAX_UNDER_WAY, UnderWay};
+use log::{Log, MESSAGE_RETENTION};
+use publish::{DeferredLatest, InFlight, MAX_IN_FLIGHT};
 use repair::Gap;
 use sequence_sync::Rounds;
 
 /// How long a node waits after it has forwarded messages, and how many datagrams it then sends to each neighbour. Membership
 /// needs room beside them.
-const PAUSE: Duration = Duration::from_millis(10);
-const MAX_AT_ONCE: usize = 4;
+const FORWARD_INTERVAL: Duration = Duration::from_millis(10);
+const MAX_FORWARD_DATAGRAMS: usize = 4;
 
 /// The limit of messages that wait to be forwarded. Others ask for the rest.
-const MAX_NEWS: usize = 1_024;
+const MAX_PENDING: usize = 1_024;
 
 /// The limit of senders, each in one session, whose last numbers are known.
 const MAX_STREAMS: usize = 4_096;
 
 /// Only the sender itself can say that so many of its messages are missing. A faulty member may have made up a number.
-const MAX_AHEAD: u64 = 1 << 20;
+const MAX_NUMBER_JUMP: u64 = 1 << 20;
 
 /// Datagrams with messages and numbers that answer others: to one address, and in all.
-const ANSWERS_TO_ONE: Rate = Rate { per_second: 1_000, burst: 128 };
-const ANSWERS: Rate = Rate { per_second: 2_000, burst: 1_000 };
+const ANSWER_RATE_PER_ADDRESS: Rate = Rate { per_second: 1_000, burst: 128 };
+const ANSWER_RATE: Rate = Rate { per_second: 2_000, burst: 1_000 };
 const MAX_ANSWERED: usize = 1_024;
 
-pub(crate) struct Messages {
+pub(crate) struct PubSub {
     log: Log,
     streams: BTreeMap<Origin, Stream>,
     latest: Latest,
     /// New messages that wait to be forwarded.
-    news: VecDeque<(Origin, u64)>,
+    pending: VecDeque<(Origin, u64)>,
     forwarded: Instant,
     /// Messages of this node that wait until others have them, by the number of the first part.
-    under_way: BTreeMap<u64, UnderWay>,
+    in_flight: BTreeMap<u64, InFlight>,
     /// Latest messages of this node that wait until it knows those of the others.
-    early: Vec<Early>,
+    deferred: Vec<DeferredLatest>,
     rounds: Rounds,
-    answered: Budget,
+    answered: RateLimiter,
 }
 
 /// The numbers of one sender in one session.
@@ -81,8 +81,8 @@ struct Stream {
 }
 
 impl Origin {
-    const fn of(me: &Me) -> Self {
-        Self { hash: me.hash, session: me.session }
+    const fn of(local: &LocalMember) -> Self {
+        Self { hash: local.hash, session: local.session }
     }
 }
 
@@ -92,18 +92,18 @@ impl Stream {
     }
 }
 
-impl Messages {
+impl PubSub {
     pub(crate) fn new(now: Instant) -> Self {
         Self {
             log: Log::default(),
             streams: BTreeMap::new(),
             latest: Latest::default(),
-            news: VecDeque::new(),
+            pending: VecDeque::new(),
             forwarded: now,
-            under_way: BTreeMap::new(),
-            early: Vec::new(),
+            in_flight: BTreeMap::new(),
+            deferred: Vec::new(),
             rounds: Rounds::new(now),
-            answered: Budget::new(ANSWERS_TO_ONE, MAX_ANSWERED, ANSWERS, now),
+            answered: RateLimiter::new(ANSWER_RATE_PER_ADDRESS, MAX_ANSWERED, ANSWER_RATE, now),
         }
     }
 
@@ -114,14 +114,20 @@ impl Messages {
             topics,
             bytes,
             Usage::new("message_senders", self.streams.len(), MAX_STREAMS),
-            Usage::new("messages_to_forward", self.news.len(), MAX_NEWS),
-            Usage::new("messages_under_way", self.under_way.len(), MAX_UNDER_WAY),
+            Usage::new("messages_to_forward", self.pending.len(), MAX_PENDING),
+            Usage::new("messages_under_way", self.in_flight.len(), MAX_IN_FLIGHT),
             self.answered.usage("addresses_sent_messages"),
         ]
     }
 
     /// Takes a datagram of a member.
-    pub(crate) fn take(&mut self, body: MessageBody, from: Id, peer: &Peer, cx: &mut Context<'_>) {
+    pub(crate) fn handle_body(
+        &mut self,
+        body: MessageBody,
+        from: Id,
+        peer: &Peer,
+        cx: &mut Context<'_>,
+    ) {
         match body {
             MessageBody::New(all) => {
                 let sender = Origin { hash: peer.hash, session: peer.session };
@@ -130,7 +136,7 @@ impl Messages {
                     if sent.origin == sender {
                         numbers.push(sent.number);
                     }
-                    self.take_message(sent, from, peer, Spread::Yes, cx);
+                    self.handle_message(sent, from, peer, Spread::Yes, cx);
                 }
                 // The sender counts on those that stay here.
                 numbers.retain(|number| self.has(sender, *number));
@@ -140,12 +146,12 @@ impl Messages {
             }
             MessageBody::Repeated(all) => {
                 for sent in all {
-                    self.take_message(sent, from, peer, Spread::No, cx);
+                    self.handle_message(sent, from, peer, Spread::No, cx);
                 }
             }
             MessageBody::Ack(numbers) => self.acknowledged(&numbers, from, cx),
             MessageBody::Missing(ranges) => self.answer_missing(&ranges, from, peer.from, cx),
-            MessageBody::Streams(page) => self.take_streams(&page, from, peer, cx),
+            MessageBody::Streams(page) => self.handle_streams(&page, from, peer, cx),
             MessageBody::Compare { after, age } => {
                 let age = age.map(|millis| Duration::from_millis(millis.into()));
                 if self.may_answer(peer.from, cx) {
@@ -153,8 +159,8 @@ impl Messages {
                     cx.send_to(from, Body::Message(MessageBody::Streams(page)));
                 }
             }
-            MessageBody::AskLatest => self.answer_latest(from, peer.from, cx),
-            MessageBody::Latest(rows) => self.take_latest(rows, from, peer, cx),
+            MessageBody::RequestLatest => self.answer_latest(from, peer.from, cx),
+            MessageBody::Latest(rows) => self.handle_latest(rows, from, peer, cx),
         }
     }
 
@@ -164,22 +170,22 @@ impl Messages {
         is_done || self.log.get(origin, number).is_some()
     }
 
-    fn take_message(
+    fn handle_message(
         &mut self,
-        sent: Sent,
+        sent: MessagePart,
         from: Id,
         peer: &Peer,
         spread: Spread,
         cx: &mut Context<'_>,
     ) {
-        let Sent { origin, number, .. } = sent;
-        if origin.hash == cx.me.hash {
-            return self.hear_own_number(origin, number, cx);
+        let MessagePart { origin, number, .. } = sent;
+        if origin.hash == cx.local.hash {
+            return self.handle_own_number(origin, number, cx);
         }
         self.begin(origin, number, cx);
         let Some(stream) = self.streams.get_mut(&origin) else {
             // Others know the name of the sender, and where its numbers begin for this node.
-            return self.ask_streams(from, 0, cx);
+            return self.request_streams(from, 0, cx);
         };
         if number < stream.next || self.log.get(origin, number).is_some() {
             cx.counters.messages_doubled += 1;
@@ -188,17 +194,17 @@ impl Messages {
         let last = sent.last_part();
         if last > stream.last {
             let says_so_itself = peer.hash == origin.hash;
-            if last - stream.last > MAX_AHEAD && !says_so_itself {
+            if last - stream.last > MAX_NUMBER_JUMP && !says_so_itself {
                 cx.counters.messages_refused += 1;
                 return;
             }
             stream.last = last;
-            stream.needed_until = cx.now + KEPT_FOR;
+            stream.needed_until = cx.now + MESSAGE_RETENTION;
             self.rounds.begin_again(cx);
         }
         cx.counters.messages_received += 1;
         self.log.add(sent, cx.now);
-        self.hand_out(origin, cx);
+        self.deliver(origin, cx);
         self.look_for_gap(origin, from, cx);
         if spread == Spread::Yes {
             self.forward_soon(origin, number, cx);
@@ -221,7 +227,7 @@ impl Messages {
     /// Adds a sender. If there is no room, it replaces the one that was heard least lately, preferably one that is not up.
     fn insert(&mut self, origin: Origin, stream: Stream, cx: &Context<'_>) {
         if self.streams.len() >= MAX_STREAMS {
-            let others = self.streams.iter().filter(|(other, _)| other.hash != cx.me.hash);
+            let others = self.streams.iter().filter(|(other, _)| other.hash != cx.local.hash);
             let oldest =
                 others.min_by_key(|(other, stream)| (is_up(other, cx), stream.needed_until));
             if let Some((&oldest, _)) = oldest {
@@ -233,15 +239,15 @@ impl Messages {
 
     /// Somebody has a number of this node that it has not used yet. Others may take the next messages for old ones, so this
     /// node goes on above it.
-    fn hear_own_number(&mut self, origin: Origin, number: u64, cx: &mut Context<'_>) {
+    fn handle_own_number(&mut self, origin: Origin, number: u64, cx: &mut Context<'_>) {
         let known = self.streams.get(&origin).map_or(0, |stream| stream.last);
-        if origin.session != cx.me.session || number <= known {
+        if origin.session != cx.local.session || number <= known {
             return;
         }
         cx.counters.messages_refused += 1;
-        if number - known <= MAX_AHEAD {
+        if number - known <= MAX_NUMBER_JUMP {
             if known == 0 {
-                self.insert(origin, Stream::new(cx.me.name.clone(), cx.now), cx);
+                self.insert(origin, Stream::new(cx.local.name.clone(), cx.now), cx);
             }
             if let Some(stream) = self.streams.get_mut(&origin) {
                 stream.last = number;
@@ -251,7 +257,7 @@ impl Messages {
     }
 
     /// Gives the readers all messages of a sender up to the first one that is missing.
-    fn hand_out(&mut self, origin: Origin, cx: &mut Context<'_>) {
+    fn deliver(&mut self, origin: Origin, cx: &mut Context<'_>) {
         let Some(stream) = self.streams.get_mut(&origin) else { return };
         let first = stream.next;
         while let Some(sent) = self.log.get(origin, stream.next) {
@@ -287,47 +293,47 @@ impl Messages {
 
     /// Forwards a message at once, but not right after others.
     fn forward_soon(&mut self, origin: Origin, number: u64, cx: &mut Context<'_>) {
-        if self.news.len() < MAX_NEWS {
-            self.news.push_back((origin, number));
-            cx.timers.set_earlier(Timer::Messages, cx.now.max(self.forwarded + PAUSE));
+        if self.pending.len() < MAX_PENDING {
+            self.pending.push_back((origin, number));
+            cx.timers.set_earlier(Timer::Messages, cx.now.max(self.forwarded + FORWARD_INTERVAL));
         }
     }
 
     /// Forwards new messages to the neighbours of this node.
     fn forward(&mut self, cx: &mut Context<'_>) {
-        if self.news.is_empty() {
+        if self.pending.is_empty() {
             return;
         }
-        let due = self.forwarded + PAUSE;
+        let due = self.forwarded + FORWARD_INTERVAL;
         if due > cx.now {
             return cx.timers.set_earlier(Timer::Messages, due);
         }
-        let mut bundles = Bundles::new(MAX_AT_ONCE, cx);
-        while let Some(&(origin, number)) = self.news.front() {
+        let mut bundles = Bundles::new(MAX_FORWARD_DATAGRAMS, cx);
+        while let Some(&(origin, number)) = self.pending.front() {
             if let Some(sent) = self.log.get(origin, number)
                 && !bundles.add(sent)
             {
                 break;
             }
-            self.news.pop_front();
+            self.pending.pop_front();
         }
-        for to in cx.members.neighbours(cx.me.hash) {
+        for to in cx.members.neighbours(cx.local.hash) {
             for bundle in &bundles.full {
                 cx.send_to(to, Body::Message(MessageBody::New(bundle.clone())));
             }
         }
         self.forwarded = cx.now;
-        if !self.news.is_empty() {
-            cx.timers.set_earlier(Timer::Messages, cx.now + PAUSE);
+        if !self.pending.is_empty() {
+            cx.timers.set_earlier(Timer::Messages, cx.now + FORWARD_INTERVAL);
         }
     }
 
     /// Forwards messages, and asks for those that are missing.
     pub(crate) fn due(&mut self, cx: &mut Context<'_>) {
-        self.publish_early(cx);
+        self.publish_deferred(cx);
         self.repeat(cx);
         self.forward(cx);
-        self.ask_missing(cx);
+        self.repair_gaps(cx);
     }
 
     fn may_answer(&mut self, addr: SocketAddr, cx: &mut Context<'_>) -> bool {
@@ -341,7 +347,7 @@ impl Messages {
 
 /// Returns whether a sender is up in its session, or is this node.
 fn is_up(origin: &Origin, cx: &Context<'_>) -> bool {
-    if *origin == Origin::of(cx.me) {
+    if *origin == Origin::of(cx.local) {
         return true;
     }
     let entry = cx.members.in_session(origin.hash, origin.session);
@@ -350,7 +356,7 @@ fn is_up(origin: &Origin, cx: &Context<'_>) -> bool {
 
 /// Messages, divided among datagrams.
 struct Bundles {
-    full: Vec<Vec<Sent>>,
+    full: Vec<Vec<MessagePart>>,
     most: usize,
     room: usize,
     left: usize,
@@ -365,11 +371,11 @@ impl Bundles {
     /// Returns the room for messages in one datagram.
     fn room(cx: &Context<'_>) -> usize {
         const VARIANT_AND_COUNT: usize = 4;
-        cx.me.room_in(MAX_DATAGRAM) - VARIANT_AND_COUNT
+        cx.local.room_in(MAX_DATAGRAM) - VARIANT_AND_COUNT
     }
 
     /// Adds a message. Returns false if all datagrams are full.
-    fn add(&mut self, sent: &Sent) -> bool {
+    fn add(&mut self, sent: &MessagePart) -> bool {
         let len = encoded_len(sent);
         if len > self.room {
             // The name of this node is much longer than that of the sender. The receivers ask others.

@@ -2,31 +2,31 @@
 
 use std::time::Duration;
 
-use super::log::KEPT_FOR;
-use super::{Bundles, Messages, Stream};
+use super::log::MESSAGE_RETENTION;
+use super::{Bundles, PubSub, Stream};
 use crate::context::{Context, Timer};
 use crate::membership::Entry;
 use crate::types::{Id, Index, MAX_LATEST_MESSAGE_BYTES, MAX_MESSAGE_BYTES, MAX_TOPIC_BYTES};
-use crate::wire::{MAX_NUMBER, MAX_PART_BYTES, Origin, Sent, encoded_len};
+use crate::wire::{MAX_MESSAGE_NUMBER, MAX_PART_BYTES, MessagePart, Origin, encoded_len};
 use crate::{Instant, MessageKind, Output, PublishError, RequestId};
 
 /// The limit of messages of this node that wait until others have them.
-pub(super) const MAX_UNDER_WAY: usize = 64;
+pub(super) const MAX_IN_FLIGHT: usize = 64;
 
 /// How long a message may be under way, and how often it is sent again.
-const CONFIRMED_WITHIN: Duration = Duration::from_secs(5);
-const REPEAT: Duration = Duration::from_millis(200);
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRANSMIT_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How many members must have a message. After a while one is enough, because others may be frozen, or have no path to this node.
 const CONFIRMATIONS: usize = 2;
-const ONE_IS_ENOUGH_AFTER: Duration = Duration::from_secs(1);
+const SINGLE_CONFIRMATION_AFTER: Duration = Duration::from_secs(1);
 
 /// How long a node tries to learn the latest messages of the others before it publishes its own first one.
-const LATEST_WITHIN: Duration = Duration::from_secs(2);
+const LATEST_SYNC_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A message of this node.
 #[derive(Debug)]
-pub(super) struct UnderWay {
+pub(super) struct InFlight {
     request: RequestId,
     pub(super) since: Instant,
     sent: Instant,
@@ -36,23 +36,23 @@ pub(super) struct UnderWay {
 
 /// A latest message of a node that does not know the present one yet.
 #[derive(Debug)]
-pub(super) struct Early {
+pub(super) struct DeferredLatest {
     request: RequestId,
     since: Instant,
     topic: String,
     data: Vec<u8>,
 }
 
-impl UnderWay {
+impl InFlight {
     /// Returns whether enough members have a part of the message.
     fn is_confirmed(&self, part: &[Index], cx: &Context<'_>) -> bool {
-        let has_waited = cx.now.saturating_since(self.since) >= ONE_IS_ENOUGH_AFTER;
+        let has_waited = cx.now.saturating_since(self.since) >= SINGLE_CONFIRMATION_AFTER;
         let wanted = if has_waited { 1 } else { CONFIRMATIONS };
         part.len() >= wanted.min(cx.members.up())
     }
 }
 
-impl Messages {
+impl PubSub {
     /// Publishes a message. The answer comes when two neighbours have it, or one after a second.
     pub(crate) fn publish(
         &mut self,
@@ -63,8 +63,8 @@ impl Messages {
         cx: &mut Context<'_>,
     ) {
         let is_early = !self.rounds.knows_latest && cx.members.up() > 0;
-        if kind == MessageKind::Latest && is_early && self.early.len() < MAX_UNDER_WAY {
-            self.early.push(Early { request, since: cx.now, topic, data });
+        if kind == MessageKind::Latest && is_early && self.deferred.len() < MAX_IN_FLIGHT {
+            self.deferred.push(DeferredLatest { request, since: cx.now, topic, data });
             return cx.timers.set_earlier(Timer::Messages, cx.now);
         }
         self.publish_now(request, topic, &data, kind, cx);
@@ -72,16 +72,16 @@ impl Messages {
 
     /// Publishes the latest messages that wait, as soon as this node knows those of the others. Otherwise an older one with a
     /// higher version would replace them.
-    pub(super) fn publish_early(&mut self, cx: &mut Context<'_>) {
-        let Some(first) = self.early.first() else { return };
-        let is_late = cx.now.saturating_since(first.since) >= LATEST_WITHIN;
+    pub(super) fn publish_deferred(&mut self, cx: &mut Context<'_>) {
+        let Some(first) = self.deferred.first() else { return };
+        let is_late = cx.now.saturating_since(first.since) >= LATEST_SYNC_TIMEOUT;
         if !self.rounds.knows_latest && !is_late {
             if let Some(member) = cx.members.random_reached(cx.rng).map(Entry::id) {
-                self.ask_streams(member, 0, cx);
+                self.request_streams(member, 0, cx);
             }
-            return cx.timers.set_earlier(Timer::Messages, cx.now + REPEAT);
+            return cx.timers.set_earlier(Timer::Messages, cx.now + RETRANSMIT_INTERVAL);
         }
-        for Early { request, topic, data, .. } in std::mem::take(&mut self.early) {
+        for DeferredLatest { request, topic, data, .. } in std::mem::take(&mut self.deferred) {
             self.publish_now(request, topic, &data, MessageKind::Latest, cx);
         }
     }
@@ -98,28 +98,28 @@ impl Messages {
             Ok(parts) => parts,
             Err(error) => return cx.output(Output::Published { request, result: Err(error) }),
         };
-        let origin = Origin::of(cx.me);
+        let origin = Origin::of(cx.local);
         let first = self.streams.get(&origin).map_or(0, |stream| stream.last) + 1;
         let count = parts.len();
         if !self.streams.contains_key(&origin) {
-            self.insert(origin, Stream::new(cx.me.name.clone(), cx.now), cx);
+            self.insert(origin, Stream::new(cx.local.name.clone(), cx.now), cx);
         }
         if let Some(stream) = self.streams.get_mut(&origin) {
             stream.last += count as u64;
-            stream.needed_until = cx.now + KEPT_FOR;
+            stream.needed_until = cx.now + MESSAGE_RETENTION;
         }
         for part in parts {
             self.log.add(part, cx.now);
         }
-        self.hand_out(origin, cx);
+        self.deliver(origin, cx);
         cx.counters.messages_published += 1;
         if cx.members.up() == 0 {
             return cx.output(Output::Published { request, result: Ok(()) });
         }
-        let under_way =
-            UnderWay { request, since: cx.now, sent: cx.now, parts: vec![Vec::new(); count] };
-        self.under_way.insert(first, under_way);
-        cx.timers.set_earlier(Timer::Messages, cx.now + REPEAT);
+        let in_flight =
+            InFlight { request, since: cx.now, sent: cx.now, parts: vec![Vec::new(); count] };
+        self.in_flight.insert(first, in_flight);
+        cx.timers.set_earlier(Timer::Messages, cx.now + RETRANSMIT_INTERVAL);
         for number in first..first + count as u64 {
             self.forward_soon(origin, number, cx);
         }
@@ -133,7 +133,7 @@ impl Messages {
         data: &[u8],
         kind: MessageKind,
         cx: &Context<'_>,
-    ) -> Result<Vec<Sent>, PublishError> {
+    ) -> Result<Vec<MessagePart>, PublishError> {
         if topic.is_empty() || topic.len() > MAX_TOPIC_BYTES {
             return Err(PublishError::Topic);
         }
@@ -141,7 +141,7 @@ impl Messages {
         if len > MAX_MESSAGE_BYTES {
             return Err(PublishError::TooLong(len));
         }
-        if self.under_way.len() >= MAX_UNDER_WAY {
+        if self.in_flight.len() >= MAX_IN_FLIGHT {
             return Err(PublishError::Busy);
         }
         let mut version = 0;
@@ -153,14 +153,14 @@ impl Messages {
                 return Err(PublishError::TooManyTopics);
             }
             version = self.latest.next_version(&topic);
-            if version >= MAX_NUMBER {
+            if version >= MAX_MESSAGE_NUMBER {
                 // A faulty member has made up the last one. Others would refuse the next.
                 return Err(PublishError::TooManyTopics);
             }
         }
-        let origin = Origin::of(cx.me);
+        let origin = Origin::of(cx.local);
         let number = self.streams.get(&origin).map_or(0, |stream| stream.last) + 1;
-        let mut part = Sent {
+        let mut part = MessagePart {
             origin,
             number,
             parts_before: 0,
@@ -172,7 +172,7 @@ impl Messages {
         if kind == MessageKind::Latest {
             part.data = data.into();
             // It also travels with the name of this node.
-            let name_len = 2 + cx.me.name.as_str().len();
+            let name_len = 2 + cx.local.name.as_str().len();
             let fits = encoded_len(&part) + name_len <= Bundles::room(cx);
             return if fits { Ok(vec![part]) } else { Err(PublishError::LatestTooLong(len)) };
         }
@@ -193,7 +193,7 @@ impl Messages {
     /// A member has messages of this node.
     pub(super) fn acknowledged(&mut self, numbers: &[u64], from: Id, cx: &mut Context<'_>) {
         for &number in numbers {
-            let mut up_to = self.under_way.range_mut(..=number);
+            let mut up_to = self.in_flight.range_mut(..=number);
             let Some((&first, message)) = up_to.next_back() else { continue };
             let Some(has_part) = message.parts.get_mut((number - first) as usize) else { continue };
             if !has_part.contains(&from.index) {
@@ -201,7 +201,7 @@ impl Messages {
             }
             if message.parts.iter().all(|part| message.is_confirmed(part, cx)) {
                 let request = message.request;
-                self.under_way.remove(&first);
+                self.in_flight.remove(&first);
                 cx.output(Output::Published { request, result: Ok(()) });
             }
         }
@@ -209,41 +209,41 @@ impl Messages {
 
     /// Sends messages of this node again that too few members have.
     pub(super) fn repeat(&mut self, cx: &mut Context<'_>) {
-        let origin = Origin::of(cx.me);
+        let origin = Origin::of(cx.local);
         let mut ended = Vec::new();
         let mut again = Vec::new();
-        for (&first, message) in &mut self.under_way {
+        for (&first, message) in &mut self.in_flight {
             let lacking = message.parts.iter().zip(first..);
             let lacking = lacking.filter(|(part, _)| !message.is_confirmed(part, cx));
             let lacking: Vec<u64> = lacking.map(|(_, number)| number).collect();
             if lacking.is_empty() {
                 ended.push((first, Ok(())));
-            } else if cx.now.saturating_since(message.since) >= CONFIRMED_WITHIN {
+            } else if cx.now.saturating_since(message.since) >= CONFIRMATION_TIMEOUT {
                 ended.push((first, Err(PublishError::NotConfirmed)));
-            } else if cx.now.saturating_since(message.sent) >= REPEAT {
+            } else if cx.now.saturating_since(message.sent) >= RETRANSMIT_INTERVAL {
                 message.sent = cx.now;
                 again.extend(lacking);
             }
         }
         for (first, result) in ended {
-            if let Some(UnderWay { request, .. }) = self.under_way.remove(&first) {
+            if let Some(InFlight { request, .. }) = self.in_flight.remove(&first) {
                 cx.output(Output::Published { request, result });
             }
         }
         for number in again {
             // A long message may need more time than that for its first way.
-            if !self.news.contains(&(origin, number)) {
+            if !self.pending.contains(&(origin, number)) {
                 self.forward_soon(origin, number, cx);
             }
         }
-        if !self.under_way.is_empty() {
-            cx.timers.set_earlier(Timer::Messages, cx.now + REPEAT);
+        if !self.in_flight.is_empty() {
+            cx.timers.set_earlier(Timer::Messages, cx.now + RETRANSMIT_INTERVAL);
         }
     }
 
     /// This node has another session, in which its numbers begin again.
     pub(crate) fn restart(&mut self, cx: &mut Context<'_>) {
-        for (_, UnderWay { request, .. }) in std::mem::take(&mut self.under_way) {
+        for (_, InFlight { request, .. }) in std::mem::take(&mut self.in_flight) {
             cx.output(Output::Published { request, result: Err(PublishError::NotConfirmed) });
         }
     }

@@ -8,8 +8,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::latest::Put;
-use super::log::KEPT_FOR;
-use super::{MAX_AHEAD, Messages, Stream, is_up};
+use super::log::MESSAGE_RETENTION;
+use super::{MAX_NUMBER_JUMP, PubSub, Stream, is_up};
 use crate::context::{Context, Spread, Timer};
 use crate::limit::{Rate, TokenBucket};
 use crate::membership::{Entry, Peer, StatusChange};
@@ -21,33 +21,33 @@ use crate::wire::{
 use crate::{Instant, MessageKind, Output, Received};
 
 /// The first pause between two rounds.
-const FIRST_ROUND: Duration = Duration::from_millis(200);
+const MIN_ROUND_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How many rows a node tells without being asked.
-const ROWS_TOLD: usize = 8;
+const UNSOLICITED_ROWS: usize = 8;
 
 /// If nobody has told a newcomer any numbers for so long, there were no messages before it came.
-const SETTLED: Duration = Duration::from_secs(10);
+const NEWCOMER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A newcomer may be up for others long before it knows them, if their answers are lost. After this time they would call it
 /// down.
-const MAX_AGE: Duration = Duration::from_secs(30);
+const MAX_NEWCOMER_AGE: Duration = Duration::from_secs(30);
 
 /// How long a message may be on its way to the member that is asked.
-const MARGIN: Duration = Duration::from_secs(2);
+const TRANSIT_MARGIN: Duration = Duration::from_secs(2);
 
 /// How long the numbers of a sender are known that is not up any more.
-const FORGOTTEN_AFTER: Duration = Duration::from_secs(3_600);
+const STREAM_RETENTION: Duration = Duration::from_secs(3_600);
 
 /// After that time, nobody needs the last number of a sender that is not up any more.
-const LONG_GONE: Duration = Duration::from_secs(600);
+const DEPARTED_SENDER_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Questions for rows.
-const QUESTIONS: Rate = Rate { per_second: 10, burst: 10 };
+/// Requests for rows.
+const REQUEST_RATE: Rate = Rate { per_second: 10, burst: 10 };
 
 /// While messages are on their way, any two members know different numbers. So a node that knows more than the other one
 /// asks it no more often than this.
-const ASK_IN_BUSY_TIMES: Duration = Duration::from_secs(1);
+const BUSY_REQUEST_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct Rounds {
@@ -64,33 +64,33 @@ pub(super) struct Rounds {
     lacks_start: bool,
     /// Whether this node has had the same latest messages as another member.
     pub(super) knows_latest: bool,
-    questions: TokenBucket,
-    asked: Instant,
+    requests: TokenBucket,
+    requested_at: Instant,
 }
 
 impl Rounds {
     pub(super) fn new(now: Instant) -> Self {
         Self {
-            pause: FIRST_ROUND,
+            pause: MIN_ROUND_INTERVAL,
             started: now,
             joined: None,
             is_newcomer: true,
             was_away: false,
             lacks_start: false,
             knows_latest: false,
-            questions: TokenBucket::new(QUESTIONS, now),
-            asked: now,
+            requests: TokenBucket::new(REQUEST_RATE, now),
+            requested_at: now,
         }
     }
 
     pub(super) fn begin_again(&mut self, cx: &mut Context<'_>) {
-        self.pause = FIRST_ROUND;
-        cx.timers.set_earlier(Timer::MessageNumbers, cx.now + FIRST_ROUND);
+        self.pause = MIN_ROUND_INTERVAL;
+        cx.timers.set_earlier(Timer::MessageNumbers, cx.now + MIN_ROUND_INTERVAL);
     }
 
     pub(super) fn is_newcomer(&self, now: Instant) -> bool {
         let Some(joined) = self.joined else { return true };
-        self.is_newcomer && now.saturating_since(joined) < SETTLED
+        self.is_newcomer && now.saturating_since(joined) < NEWCOMER_TIMEOUT
     }
 
     /// Returns whether this node needs the numbers of all senders, not only of those that changed last.
@@ -100,11 +100,11 @@ impl Rounds {
 
     /// Returns how long others may have counted this node as up. None if it is no newcomer.
     fn age(&self, now: Instant) -> Option<Duration> {
-        self.is_newcomer(now).then(|| now.saturating_since(self.started).min(MAX_AGE))
+        self.is_newcomer(now).then(|| now.saturating_since(self.started).min(MAX_NEWCOMER_AGE))
     }
 }
 
-impl Messages {
+impl PubSub {
     /// A member has come up. If it was down here before, this node may have been cut off, and asks for all numbers.
     pub(crate) fn on_change(&mut self, change: &StatusChange, cx: &mut Context<'_>) {
         if !change.changes_who_is_up || !change.status.is_up() {
@@ -120,25 +120,25 @@ impl Messages {
             self.rounds.begin_again(cx);
         }
         if cx.members.up() == 1 {
-            self.ask_after_return(cx);
+            self.resume_repairs(cx);
         }
     }
 
     /// Tells two members the last numbers that this node knows.
-    pub(crate) fn tell_numbers(&mut self, cx: &mut Context<'_>) {
+    pub(crate) fn announce_numbers(&mut self, cx: &mut Context<'_>) {
         self.log.tidy(cx.now);
         let now = cx.now;
         self.streams.retain(|origin, stream| {
-            is_up(origin, cx) || now.saturating_since(stream.needed_until) < FORGOTTEN_AFTER
+            is_up(origin, cx) || now.saturating_since(stream.needed_until) < STREAM_RETENTION
         });
         let page = self.page(None, None, cx);
         if self.rounds.was_away
             && let Some(member) = cx.members.random_reached(cx.rng).map(Entry::id)
         {
-            self.ask_streams(member, 0, cx);
+            self.request_streams(member, 0, cx);
         }
         if !page.rows.is_empty() || !self.latest.is_empty() {
-            let successor = cx.members.up_after(cx.me.hash).next().map(Entry::id);
+            let successor = cx.members.up_after(cx.local.hash).next().map(Entry::id);
             let random = cx.members.random_reached(cx.rng).map(Entry::id);
             let is_same = successor == random;
             for to in [successor, random.filter(|_| !is_same)].into_iter().flatten() {
@@ -146,7 +146,7 @@ impl Messages {
             }
         }
         self.rounds.pause *= 2;
-        if self.rounds.pause <= KEPT_FOR {
+        if self.rounds.pause <= MESSAGE_RETENTION {
             let at = cx.now + cx.jittered(self.rounds.pause);
             cx.timers.set(Timer::MessageNumbers, at);
         }
@@ -175,7 +175,7 @@ impl Messages {
         let mut streams: Vec<(&Origin, &Stream)> = self.streams.iter().collect();
         streams.retain(|(_, stream)| stream.last > 0);
         streams.sort_by_key(|(origin, stream)| (Reverse(stream.needed_until), **origin));
-        let most = if after.is_some() { usize::MAX } else { ROWS_TOLD };
+        let most = if after.is_some() { usize::MAX } else { UNSOLICITED_ROWS };
         let mut page = StreamPage {
             digest: self.digest(cx),
             latest: self.latest.digest(),
@@ -183,7 +183,7 @@ impl Messages {
             is_last: !self.rounds.is_newcomer(cx.now),
             rows: Vec::new(),
         };
-        let mut room = cx.me.room() - FIELDS;
+        let mut room = cx.local.room() - FIELDS;
         for (origin, stream) in streams.into_iter().skip(after.unwrap_or(0).into()) {
             let row = StreamRow {
                 name: stream.name.clone(),
@@ -208,7 +208,7 @@ impl Messages {
         if stream.known_since.is_some_and(|since| now.saturating_since(since) < age) {
             return 0;
         }
-        let time = age + MARGIN;
+        let time = age + TRANSIT_MARGIN;
         let range = MissingRange { origin, first: 1, last: stream.last };
         let first = self.log.first_within(&range, time, now).unwrap_or(stream.last + 1);
         // The next message may have been published in that time, too.
@@ -216,7 +216,7 @@ impl Messages {
     }
 
     /// Takes the last numbers that a member knows.
-    pub(super) fn take_streams(
+    pub(super) fn handle_streams(
         &mut self,
         page: &StreamPage,
         from: Id,
@@ -226,26 +226,26 @@ impl Messages {
         let mut is_ahead = false;
         for row in &page.rows {
             let origin = Origin { hash: NameHash::of(&row.name), session: row.session };
-            if origin.hash == cx.me.hash {
-                self.hear_own_number(origin, row.last, cx);
+            if origin.hash == cx.local.hash {
+                self.handle_own_number(origin, row.last, cx);
             } else {
-                self.take_row(origin, row, from, peer, cx);
+                self.handle_row(origin, row, from, peer, cx);
             }
             is_ahead |= self.streams.get(&origin).is_some_and(|stream| stream.last > row.last);
         }
         if page.latest == self.latest.digest() {
             self.rounds.knows_latest = true;
             cx.timers.set_earlier(Timer::Messages, cx.now);
-        } else if self.rounds.questions.allow(cx.now) {
-            cx.send_to(from, Body::Message(MessageBody::AskLatest));
+        } else if self.rounds.requests.allow(cx.now) {
+            cx.send_to(from, Body::Message(MessageBody::RequestLatest));
         }
         let needs_all = self.rounds.needs_all(cx.now);
         let differs = page.digest != self.digest(cx);
         // If this node knows more than the other one, that may explain the difference.
-        let has_waited = cx.now.saturating_since(self.rounds.asked) >= ASK_IN_BUSY_TIMES;
+        let has_waited = cx.now.saturating_since(self.rounds.requested_at) >= BUSY_REQUEST_INTERVAL;
         match page.after {
             None if needs_all || (differs && (!is_ahead || has_waited)) => {
-                self.ask_streams(from, 0, cx);
+                self.request_streams(from, 0, cx);
             }
             Some(_) if page.is_last => {
                 self.rounds.is_newcomer &= self.rounds.lacks_start;
@@ -253,13 +253,13 @@ impl Messages {
             }
             Some(after) if !page.rows.is_empty() && (needs_all || differs) => {
                 let rows = u16::try_from(page.rows.len()).unwrap_or(u16::MAX);
-                self.ask_streams(from, after.saturating_add(rows), cx);
+                self.request_streams(from, after.saturating_add(rows), cx);
             }
             _ => {}
         }
     }
 
-    fn take_row(
+    fn handle_row(
         &mut self,
         origin: Origin,
         row: &StreamRow,
@@ -267,7 +267,8 @@ impl Messages {
         peer: &Peer,
         cx: &mut Context<'_>,
     ) {
-        let needed_until = cx.now + Duration::from_secs(row.needed_for.into()).min(KEPT_FOR);
+        let needed_until =
+            cx.now + Duration::from_secs(row.needed_for.into()).min(MESSAGE_RETENTION);
         if !self.streams.contains_key(&origin) {
             let mut stream = Stream::new(row.name.clone(), cx.now);
             stream.needed_until = needed_until;
@@ -290,7 +291,7 @@ impl Messages {
         if row.last <= stream.last {
             return;
         }
-        if row.last - stream.last > MAX_AHEAD && peer.hash != origin.hash {
+        if row.last - stream.last > MAX_NUMBER_JUMP && peer.hash != origin.hash {
             cx.counters.messages_refused += 1;
             return;
         }
@@ -301,11 +302,11 @@ impl Messages {
     }
 
     /// Asks a member for more of the last numbers that it knows.
-    pub(super) fn ask_streams(&mut self, to: Id, after: u16, cx: &mut Context<'_>) {
-        if self.rounds.questions.allow(cx.now) {
+    pub(super) fn request_streams(&mut self, to: Id, after: u16, cx: &mut Context<'_>) {
+        if self.rounds.requests.allow(cx.now) {
             if after == 0 {
                 self.rounds.lacks_start = false;
-                self.rounds.asked = cx.now;
+                self.rounds.requested_at = cx.now;
             }
             let age = self.rounds.age(cx.now);
             let age = age.map(|age| u32::try_from(age.as_millis()).unwrap_or(u32::MAX));
@@ -316,7 +317,7 @@ impl Messages {
     /// Sends all latest messages.
     pub(super) fn answer_latest(&mut self, to: Id, addr: SocketAddr, cx: &mut Context<'_>) {
         const VARIANT_AND_COUNT: usize = 4;
-        let room = cx.me.room_in(MAX_DATAGRAM) - VARIANT_AND_COUNT;
+        let room = cx.local.room_in(MAX_DATAGRAM) - VARIANT_AND_COUNT;
         let mut bundles: Vec<Vec<LatestRow>> = Vec::new();
         let mut left = 0;
         for row in self.latest.rows() {
@@ -342,10 +343,10 @@ impl Messages {
     }
 
     /// Takes the latest messages that a member knows.
-    pub(super) fn take_latest(
+    pub(super) fn handle_latest(
         &mut self,
         rows: Vec<LatestRow>,
-        told_by: Id,
+        reported_by: Id,
         peer: &Peer,
         cx: &mut Context<'_>,
     ) {
@@ -353,7 +354,7 @@ impl Messages {
             let stream = self.streams.get(&sent.origin);
             if stream.is_some_and(|stream| sent.number >= stream.next) {
                 // The earlier messages of its sender come first.
-                self.take_message(sent, told_by, peer, Spread::No, cx);
+                self.handle_message(sent, reported_by, peer, Spread::No, cx);
                 continue;
             }
             if self.latest.put(&from, &sent) == Put::Latest {
@@ -371,5 +372,5 @@ fn is_long_gone(origin: &Origin, cx: &Context<'_>) -> bool {
         return false;
     }
     let entry = cx.members.find(origin.hash);
-    entry.is_some_and(|entry| cx.now.saturating_since(entry.since) >= LONG_GONE)
+    entry.is_some_and(|entry| cx.now.saturating_since(entry.since) >= DEPARTED_SENDER_TIMEOUT)
 }

@@ -3,7 +3,7 @@
 use super::latest::{Latest, Put};
 use super::log::Log;
 use crate::types::NameHash;
-use crate::wire::{MissingRange, Origin, Sent};
+use crate::wire::{MessagePart, MissingRange, Origin};
 use crate::{Instant, NodeName, Session};
 
 const fn at(ms: u64) -> Instant {
@@ -14,9 +14,9 @@ fn name(text: &str) -> NodeName {
     NodeName::parse(text).expect("valid")
 }
 
-fn sent(number: u64, version: u64, len: usize) -> Sent {
+fn sent(number: u64, version: u64, len: usize) -> MessagePart {
     let origin = Origin { hash: NameHash::of(&name("a@h")), session: Session::from_u64(7) };
-    Sent {
+    MessagePart {
         origin,
         number,
         parts_before: 0,

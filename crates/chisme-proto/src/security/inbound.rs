@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use zeroize::Zeroizing;
 
 use super::rate_limits::AnswerClass;
-use super::{ASKING_LEN, Transport};
+use super::{PADDED_HANDSHAKE_LEN, Security};
 use crate::context::Context;
 use crate::crypto::{Key, TAG_LEN};
 use crate::membership::Peer;
@@ -31,7 +31,7 @@ pub(crate) struct Datagram<'a> {
     pub(super) tag: [u8; TAG_LEN],
 }
 
-impl Transport {
+impl Security {
     /// Opens a datagram, which may need `plain`. Returns none if its kind is unknown.
     pub(crate) fn open<'a>(
         &mut self,
@@ -45,7 +45,7 @@ impl Transport {
         }
         let opened = envelope::open(&self.keys, bytes, plain);
         if opened == Err(Rejection::UnknownKey) {
-            self.tell_revoked(from, bytes, cx);
+            self.refuse_revoked_key(from, bytes, cx);
         }
         let Opened { header, body, key, is_encrypted } = opened?;
         // After authentication, so that only a node with the cookie is reported for this reason.
@@ -64,7 +64,7 @@ impl Transport {
             return Err(Rejection::WrongVersion);
         }
         let mut parsed = wire::parse(kind, body).map_err(|_| Rejection::Malformed)?;
-        if matches!(kind, Kind::Hello | Kind::Proof) && bytes.len() < ASKING_LEN {
+        if matches!(kind, Kind::Hello | Kind::Proof) && bytes.len() < PADDED_HANDSHAKE_LEN {
             // The answer could be longer.
             return Err(Rejection::Malformed);
         }
@@ -97,7 +97,7 @@ impl Transport {
     }
 
     /// Answers a Hello that was sealed with a revoked key, so that its sender learns why it cannot join.
-    fn tell_revoked(&mut self, to: SocketAddr, bytes: &[u8], cx: &mut Context<'_>) {
+    fn refuse_revoked_key(&mut self, to: SocketAddr, bytes: &[u8], cx: &mut Context<'_>) {
         let Some((key, caller, hello)) = self.open_revoked_hello(bytes) else { return };
         // Like an old Hello, it may be a replay.
         if !self.answers.is_first(AnswerClass::Outdated, tag_of(bytes), cx.now) {
@@ -126,7 +126,7 @@ impl Transport {
         if !opened.is_encrypted && self.keys.requires_encryption() {
             return None;
         }
-        if opened.header.kind != Kind::Hello as u8 || bytes.len() < ASKING_LEN {
+        if opened.header.kind != Kind::Hello as u8 || bytes.len() < PADDED_HANDSHAKE_LEN {
             return None;
         }
         match wire::parse(Kind::Hello, opened.body).ok()?.body {
@@ -146,6 +146,6 @@ fn is_for_this_node(header: &Header, kind: Kind, cx: &Context<'_>) -> bool {
         return header.receiver == Session::NONE;
     }
     // The node's own Hello comes back when an address leads to the node itself, and so does its answer.
-    let is_from_another = kind == Kind::HelloAck || header.sender != cx.me.session;
-    header.receiver == cx.me.session && is_from_another
+    let is_from_another = kind == Kind::HelloAck || header.sender != cx.local.session;
+    header.receiver == cx.local.session && is_from_another
 }

@@ -1,4 +1,4 @@
-//! Changes the keys of all members, at the request of one of them.
+//! Key rotation: changes the keys of all members, at the request of one of them.
 //!
 //! The node sends the change to each member until the member reports its keys. The node itself starts to seal with the new
 //! key last, because members that have not heard of the change must still understand it.
@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::Transport;
+use super::Security;
 use crate::context::{Context, Timer};
 use crate::membership::{Entry, Members, Peer};
 use crate::types::{Id, NameHash};
@@ -18,26 +18,26 @@ use crate::wire::{Body, KeyOrder, KeysBody};
 use crate::{Instant, KeyChange, KeyId, KeyReport, MemberKeys, Output, RequestId, Session, Usage};
 
 /// How often silent members are asked again, and how many times in all.
-const PERIOD: Duration = Duration::from_millis(200);
-const TRIES: u8 = 25;
+const KEY_CHANGE_RETRY_INTERVAL: Duration = Duration::from_millis(200);
+const MAX_KEY_CHANGE_TRIES: u8 = 25;
 
 /// The limit of changes that wait for reports.
 const MAX_CHANGES: usize = 16;
 
 /// How long a member refuses other keys after a change. Longer than a change waits for reports, because the next step
 /// may follow.
-const HOLD: Duration = Duration::from_secs(6);
+const KEY_CHANGE_LOCK: Duration = Duration::from_secs(6);
 
 /// How much longer a node waits before it asks for another key itself. Others may have heard of the last change later, by
-/// up to [`PERIOD`] times [`TRIES`].
-const MARGIN: Duration = Duration::from_secs(5);
+/// up to [`KEY_CHANGE_RETRY_INTERVAL`] times [`MAX_KEY_CHANGE_TRIES`].
+const KEY_CHANGE_LOCK_MARGIN: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(super) struct KeyChanges {
     /// The changes that this node has asked the others for.
     waiting: BTreeMap<RequestId, RequestedChange>,
     /// The key of the last Accept, Seal or Only, and when that was.
-    held: Option<(KeyId, Instant)>,
+    locked: Option<(KeyId, Instant)>,
 }
 
 /// A change that this node has asked the others for.
@@ -53,7 +53,7 @@ impl RequestedChange {
     /// Sends the change to the members that have not reported. Returns false if there are none, or if they do not answer.
     fn send(&mut self, request: RequestId, cx: &mut Context<'_>) -> bool {
         let silent: Vec<Id> = self.silent(cx.members).map(Entry::id).collect();
-        if silent.is_empty() || self.tries == TRIES {
+        if silent.is_empty() || self.tries == MAX_KEY_CHANGE_TRIES {
             return false;
         }
         self.tries += 1;
@@ -81,19 +81,19 @@ impl KeyChanges {
     }
 
     /// Notes a change to `key`. Returns false instead if the last change was to another key, less than `rest` ago.
-    fn try_hold(&mut self, key: KeyId, rest: Duration, now: Instant) -> bool {
-        if let Some((held, at)) = self.held
-            && held != key
+    fn try_lock(&mut self, key: KeyId, rest: Duration, now: Instant) -> bool {
+        if let Some((locked, at)) = self.locked
+            && locked != key
             && at + rest > now
         {
             return false;
         }
-        self.held = Some((key, now));
+        self.locked = Some((key, now));
         true
     }
 }
 
-impl Transport {
+impl Security {
     /// Asks all members for a change. Answers with [`Output::KeysChanged`].
     pub(crate) fn change_keys(
         &mut self,
@@ -106,14 +106,14 @@ impl Transport {
         if self.key_changes.waiting.len() >= MAX_CHANGES {
             return cx.output(refusal);
         }
-        if !self.may_follow(&order, HOLD + MARGIN, cx) {
+        if !self.may_follow(&order, KEY_CHANGE_LOCK + KEY_CHANGE_LOCK_MARGIN, cx) {
             return cx.output(refusal);
         }
         let mut change = RequestedChange { order, tries: 0, reports: BTreeMap::new() };
         let waits = change.send(request, cx);
         self.key_changes.waiting.insert(request, change);
         if waits {
-            cx.timers.set_earlier(Timer::KeyChanges, cx.now + PERIOD);
+            cx.timers.set_earlier(Timer::KeyChanges, cx.now + KEY_CHANGE_RETRY_INTERVAL);
         } else {
             self.finish(request, cx);
         }
@@ -143,16 +143,16 @@ impl Transport {
             self.finish(request, cx);
         }
         if !self.key_changes.waiting.is_empty() {
-            cx.timers.set(Timer::KeyChanges, cx.now + PERIOD);
+            cx.timers.set(Timer::KeyChanges, cx.now + KEY_CHANGE_RETRY_INTERVAL);
         }
     }
 
     /// Changes the keys of this node itself, and answers.
     fn finish(&mut self, request: RequestId, cx: &mut Context<'_>) {
         let Some(mut change) = self.key_changes.waiting.remove(&request) else { return };
-        self.carry_out(&change.order, cx);
+        self.execute(&change.order, cx);
         let report = Some(self.key_report());
-        let mut members = vec![MemberKeys { name: cx.me.name.clone(), report }];
+        let mut members = vec![MemberKeys { name: cx.local.name.clone(), report }];
         for entry in cx.members.iter().filter(|entry| entry.is_up()) {
             let report = change.reports.remove(&process(entry));
             members.push(MemberKeys { name: entry.name.clone(), report });
@@ -162,13 +162,13 @@ impl Transport {
     }
 
     /// Carries out the order of a member, or takes the report of one.
-    pub(crate) fn take_keys(&mut self, peer: &Peer, body: KeysBody, cx: &mut Context<'_>) {
+    pub(crate) fn handle_keys(&mut self, peer: &Peer, body: KeysBody, cx: &mut Context<'_>) {
         if cx.sender(peer).is_none() {
             return;
         }
         match body {
             KeysBody::Change { request, order } => {
-                if self.carry_out(&order, cx) {
+                if self.execute(&order, cx) {
                     let by = &peer.sender.name;
                     let seals = self.keys.id();
                     let keys = self.keys.status().len();
@@ -195,12 +195,12 @@ impl Transport {
             return true;
         };
         let id = self.keys.replaced(cookie).id();
-        self.keys.find_revoked(id).is_some() || self.key_changes.try_hold(id, rest, cx.now)
+        self.keys.find_revoked(id).is_some() || self.key_changes.try_lock(id, rest, cx.now)
     }
 
     /// Changes the keys of this node. Returns whether anything has changed.
-    fn carry_out(&mut self, order: &KeyOrder, cx: &mut Context<'_>) -> bool {
-        if !self.may_follow(order, HOLD, cx) {
+    fn execute(&mut self, order: &KeyOrder, cx: &mut Context<'_>) -> bool {
+        if !self.may_follow(order, KEY_CHANGE_LOCK, cx) {
             return false;
         }
         let before = self.key_report();

@@ -33,13 +33,13 @@ pub(crate) use inbound::Datagram;
 
 /// The length of Hello and Proof. No HelloAck is longer, so an attacker cannot use a node to send
 /// more than it sent itself.
-const ASKING_LEN: usize = 448;
+const PADDED_HANDSHAKE_LEN: usize = 448;
 
 /// How often one member is sent something that it did not ask for.
 const UNREQUESTED_PERIOD: Duration = Duration::from_millis(100);
 const MAX_UNREQUESTED: usize = 4_096;
 
-pub(crate) struct Transport {
+pub(crate) struct Security {
     pub(crate) keys: KeyRing,
     /// The key of the cookie that the next start of this process finds.
     pub(crate) saved_key: Option<KeyId>,
@@ -53,7 +53,7 @@ pub(crate) struct Transport {
     key_changes: KeyChanges,
 }
 
-impl Transport {
+impl Security {
     pub(crate) fn new(keys: KeyRing, salt: Salt, now: Instant) -> Self {
         Self {
             keys,

@@ -9,12 +9,12 @@ use crate::types::NameHash;
 const LIST_BITS: u32 = 8;
 
 #[derive(Debug)]
-pub(super) struct ByName<T> {
+pub(super) struct NameMap<T> {
     lists: Vec<Vec<(NameHash, T)>>,
     len: usize,
 }
 
-impl<T> Default for ByName<T> {
+impl<T> Default for NameMap<T> {
     fn default() -> Self {
         let mut lists = Vec::new();
         lists.resize_with(1 << LIST_BITS, Vec::new);
@@ -22,7 +22,7 @@ impl<T> Default for ByName<T> {
     }
 }
 
-impl<T> ByName<T> {
+impl<T> NameMap<T> {
     pub(super) const fn len(&self) -> usize {
         self.len
     }

@@ -1,13 +1,13 @@
 //! Seals outbound datagrams: numbers, pads, authenticates and encrypts them.
 
-use super::{ASKING_LEN, Transport};
+use super::{PADDED_HANDSHAKE_LEN, Security};
 use crate::Session;
 use crate::context::Context;
 use crate::crypto::Key;
 use crate::wire::envelope::{self, Header};
 use crate::wire::{self, Body, Kind};
 
-impl Transport {
+impl Security {
     /// Seals a body for the process `receiver`.
     pub(crate) fn seal(
         &mut self,
@@ -33,12 +33,12 @@ impl Transport {
         let header = Header {
             version: cx.config.versions.min,
             kind: kind as u8,
-            sender: cx.me.session,
+            sender: cx.local.session,
             receiver,
             sequence: self.sequence,
         };
         let mut datagram = envelope::start();
-        let mut sender = cx.me.as_sender();
+        let mut sender = cx.local.as_sender();
         let all_endpoints = sender.endpoints;
         sender.endpoints = all_endpoints.firsts();
         // From others, the receiver knows the further endpoints, or it hears of them in updates.
@@ -46,7 +46,8 @@ impl Transport {
             sender.endpoints = all_endpoints;
         }
         body.append_to(&sender, &mut datagram);
-        if kind == Kind::HelloAck && datagram.len() + envelope::LONGEST_SEAL > ASKING_LEN {
+        if kind == Kind::HelloAck && datagram.len() + envelope::MAX_SEAL_LEN > PADDED_HANDSHAKE_LEN
+        {
             // It must not be longer than the Hello.
             datagram = envelope::start();
             sender.endpoints = all_endpoints.firsts();
@@ -57,7 +58,7 @@ impl Transport {
             wire::attach_revoked(&self.keys.revoked(), &mut datagram);
         }
         if matches!(kind, Kind::Hello | Kind::Proof) {
-            wire::pad_to(ASKING_LEN, &mut datagram);
+            wire::pad_to(PADDED_HANDSHAKE_LEN, &mut datagram);
         }
         (header, datagram)
     }
@@ -72,7 +73,9 @@ impl Transport {
     ) {
         let encrypts = self.keys.encrypts() || header.kind == Kind::Keys as u8;
         envelope::seal(key, encrypts.then_some(self.salt), header, datagram);
-        debug_assert!(header.kind != Kind::HelloAck as u8 || datagram.len() <= ASKING_LEN);
+        debug_assert!(
+            header.kind != Kind::HelloAck as u8 || datagram.len() <= PADDED_HANDSHAKE_LEN
+        );
         cx.counters.datagrams_sent += 1;
         cx.counters.bytes_sent += datagram.len() as u64;
     }

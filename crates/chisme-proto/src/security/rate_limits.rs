@@ -1,9 +1,9 @@
-//! Limits the answers to senders that have not proved their address.
+//! Rate limits for answers to senders that have not proved their address.
 //!
 //! A Hello names no receiver, so an attacker that records one can replay it to any node, from any
 //! source address. A replay must draw no second answer, and must not use up the answers of honest nodes:
 //!
-//! - A Hello says when it was sent. If that was less than [`RECENT`] ago, the node remembers its tag
+//! - A Hello says when it was sent. If that was less than [`RECENT_HELLO_AGE`] ago, the node remembers its tag
 //!   until it is old, and ignores every copy.
 //! - An older Hello is a replay, or its sender has a wrong clock. These get a few answers a second,
 //!   from a budget of their own.
@@ -12,10 +12,10 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::Transport;
+use super::Security;
 use crate::context::Context;
 use crate::crypto::TAG_LEN;
-use crate::limit::{Budget, Rate};
+use crate::limit::{Rate, RateLimiter};
 use crate::membership::Peer;
 use crate::wire::Hello;
 use crate::{Instant, Usage};
@@ -24,13 +24,13 @@ use crate::{Instant, Usage};
 type Tag = [u8; TAG_LEN];
 
 /// How far the clocks of two nodes may differ without consequences.
-const RECENT: Duration = Duration::from_secs(60);
+const RECENT_HELLO_AGE: Duration = Duration::from_secs(60);
 
 /// Answers per second, and at once.
-const TO_RECENT_HELLOS: Rate = Rate { per_second: 1_000, burst: 2_000 };
-const TO_OLD_HELLOS: Rate = Rate { per_second: 100, burst: 100 };
-const NOTICES: Rate = Rate { per_second: 100, burst: 100 };
-const TO_ONE_ADDRESS: Rate = Rate { per_second: 10, burst: 20 };
+const RECENT_HELLO_RATE: Rate = Rate { per_second: 1_000, burst: 2_000 };
+const OLD_HELLO_RATE: Rate = Rate { per_second: 100, burst: 100 };
+const NOTICE_RATE: Rate = Rate { per_second: 100, burst: 100 };
+const ANSWER_RATE_PER_ADDRESS: Rate = Rate { per_second: 10, burst: 20 };
 
 /// The maximum number of addresses that have a limit of their own.
 const MAX_ADDRESSES: usize = 1_024;
@@ -38,7 +38,7 @@ const MAX_ADDRESSES: usize = 1_024;
 /// The datagram that asks for an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AnswerClass {
-    /// A Hello that was sent less than [`RECENT`] ago.
+    /// A Hello that was sent less than [`RECENT_HELLO_AGE`] ago.
     RecentHello,
     /// A Hello that is older, or comes from a node with a wrong clock.
     OldHello,
@@ -54,14 +54,14 @@ pub(super) struct Answers([Answered; 3]);
 #[derive(Debug)]
 struct Answered {
     tags: RecentTags,
-    budget: Budget,
+    budget: RateLimiter,
 }
 
 impl Answers {
     pub(super) fn new(now: Instant) -> Self {
-        Self([TO_RECENT_HELLOS, TO_OLD_HELLOS, NOTICES].map(|to_all| Answered {
+        Self([RECENT_HELLO_RATE, OLD_HELLO_RATE, NOTICE_RATE].map(|to_all| Answered {
             tags: RecentTags::default(),
-            budget: Budget::new(TO_ONE_ADDRESS, MAX_ADDRESSES, to_all, now),
+            budget: RateLimiter::new(ANSWER_RATE_PER_ADDRESS, MAX_ADDRESSES, to_all, now),
         }))
     }
 
@@ -96,7 +96,7 @@ pub(super) fn class_of(hello: &Hello, unix_millis: u64) -> AnswerClass {
 
 /// Classifies a Hello by the time of day at which its sender says that it was sent.
 fn class_at(unix_millis: u64, sent_at: u64) -> AnswerClass {
-    let is_recent = u128::from(unix_millis.abs_diff(sent_at)) <= RECENT.as_millis();
+    let is_recent = u128::from(unix_millis.abs_diff(sent_at)) <= RECENT_HELLO_AGE.as_millis();
     if is_recent { AnswerClass::RecentHello } else { AnswerClass::OldHello }
 }
 
@@ -113,11 +113,11 @@ impl RecentTags {
     /// The maximum number of tags in one set.
     const MAX: usize = 16_384;
 
-    /// A Hello from a clock that is [`RECENT`] ahead stays recent for twice that time.
-    const KEPT: Duration = Duration::from_secs(2 * RECENT.as_secs());
+    /// A Hello from a clock that is [`RECENT_HELLO_AGE`] ahead stays recent for twice that time.
+    const RETENTION: Duration = Duration::from_secs(2 * RECENT_HELLO_AGE.as_secs());
 
     fn insert(&mut self, tag: Tag, now: Instant) -> bool {
-        if self.young.len() >= Self::MAX || now - self.since >= Self::KEPT {
+        if self.young.len() >= Self::MAX || now - self.since >= Self::RETENTION {
             self.old = std::mem::take(&mut self.young);
             self.since = now;
         }
@@ -129,7 +129,7 @@ impl RecentTags {
     }
 }
 
-impl Transport {
+impl Security {
     /// Returns whether this node may answer a Hello.
     pub(crate) fn may_answer_hello(
         &mut self,
@@ -137,7 +137,7 @@ impl Transport {
         hello: &Hello,
         cx: &mut Context<'_>,
     ) -> bool {
-        let class = class_of(hello, cx.me.clock.unix_millis(cx.now));
+        let class = class_of(hello, cx.local.clock.unix_millis(cx.now));
         self.may_answer(class, peer.from, cx)
     }
 

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use super::Transport;
+use super::Security;
 use crate::context::Context;
 use crate::{Event, Instant, MAX_REJECTION_SOURCES, Rejection, Usage};
 
@@ -15,7 +15,7 @@ pub(super) struct Rejections {
 }
 
 impl Rejections {
-    const PERIOD: Duration = Duration::from_secs(10);
+    const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
     pub(super) fn new() -> Self {
         Self { sources: Vec::with_capacity(MAX_REJECTION_SOURCES) }
@@ -39,14 +39,14 @@ impl Rejections {
         }
         if let Some((_, last, count)) = self.sources.iter_mut().find(|row| row.0 == from.ip()) {
             *count += 1;
-            if now - *last < Self::PERIOD {
+            if now - *last < Self::REPORT_INTERVAL {
                 return None;
             }
             *last = now;
             return Some(std::mem::take(count));
         }
         if self.sources.len() == self.sources.capacity() {
-            self.sources.retain(|&(_, last, _)| now - last < Self::PERIOD);
+            self.sources.retain(|&(_, last, _)| now - last < Self::REPORT_INTERVAL);
         }
         if self.sources.len() == self.sources.capacity() {
             return None;
@@ -56,7 +56,7 @@ impl Rejections {
     }
 }
 
-impl Transport {
+impl Security {
     /// Counts a rejected datagram, and reports its source at a bounded rate.
     pub(crate) fn reject(&mut self, from: SocketAddr, reason: Rejection, cx: &mut Context<'_>) {
         cx.counters.reject(reason);

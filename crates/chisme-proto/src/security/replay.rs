@@ -5,9 +5,9 @@
 
 use std::collections::VecDeque;
 
-use super::Transport;
+use super::Security;
 use super::inbound::Datagram;
-use super::name_map::ByName;
+use super::name_map::NameMap;
 use super::rate_limits::{AnswerClass, class_of};
 use crate::context::{Action, Context};
 use crate::types::NameHash;
@@ -18,7 +18,7 @@ use crate::{Rejection, Session, Usage};
 /// The fewest names that have room, however small the cluster.
 const MIN_NAMES: usize = 1_024;
 
-impl Transport {
+impl Security {
     /// Checks a Hello against recent ones, and everything else against the window of its sender. `is_proved`
     /// says that the datagram echoes a nonce or a challenge of this node, so it cannot be a replay. If there is
     /// no room for another window, those go whose names are not wanted.
@@ -31,13 +31,13 @@ impl Transport {
     ) -> Result<(), Rejection> {
         let Datagram { peer, sequence, .. } = datagram;
         if let Body::Hello(hello) = &datagram.body {
-            let class = class_of(hello, cx.me.clock.unix_millis(cx.now));
+            let class = class_of(hello, cx.local.clock.unix_millis(cx.now));
             return self.check_tag(class, datagram, cx);
         }
-        if peer.hash == cx.me.hash && peer.session == cx.me.session {
+        if peer.hash == cx.local.hash && peer.session == cx.local.session {
             return Ok(());
         }
-        if cx.is_too_far(peer.session) {
+        if cx.is_too_far_ahead(peer.session) {
             // A window would keep the name locked after its owner has corrected its clock. The tag shows replays.
             if !is_proved {
                 return Err(Rejection::Replayed);
@@ -63,12 +63,12 @@ impl Transport {
                     return Ok(());
                 }
                 if let Some(entry) = cx.sender(peer) {
-                    let addrs = cx.where_to_dial(entry);
+                    let addrs = cx.dial_addresses(entry);
                     cx.act(Action::Dial { addrs, member: Some(entry.id()) });
                 }
             }
             Verdict::OlderSession => {
-                self.tell_outdated(peer, cx);
+                self.notify_stale_session(peer, cx);
                 // The node has forgotten this member, and heard of it again from others. What it sends may be a
                 // replay until it has answered.
                 if cx.sender(peer).is_some() {
@@ -113,7 +113,7 @@ pub(crate) enum Verdict {
 /// The windows of all senders.
 #[derive(Debug, Default)]
 pub(crate) struct Windows {
-    senders: ByName<NameWindows>,
+    senders: NameMap<NameWindows>,
     /// The newest session that was forgotten. Unknown names up to this session have to prove themselves.
     floor: Option<Session>,
     /// The most members that were ever up at one time.
@@ -241,11 +241,11 @@ impl Windows {
 }
 
 /// A datagram may be overtaken by this many others of its sender and still be taken.
-const WINDOW: u64 = 1_024;
+const REPLAY_WINDOW_LEN: u64 = 1_024;
 
 /// The largest step that a sequence number may take without a handshake: a sender at 10 datagrams a
 /// second needs a day for it.
-const MAX_STEP: u64 = 1 << 20;
+const MAX_SEQUENCE_JUMP: u64 = 1 << 20;
 
 /// The latest sequence numbers of one session that have been seen. Most pairs of members in a large cluster rarely talk
 /// to each other, so these are few.
@@ -266,11 +266,11 @@ impl Window {
 
     /// Notes a number.
     fn accept(&mut self, Sequence(number): Sequence, is_proved: bool) -> Verdict {
-        if number == 0 || self.highest.saturating_sub(number) >= WINDOW {
+        if number == 0 || self.highest.saturating_sub(number) >= REPLAY_WINDOW_LEN {
             return Verdict::TooOld;
         }
         let step = number.saturating_sub(self.highest);
-        if step > MAX_STEP && self.highest > 0 && !is_proved {
+        if step > MAX_SEQUENCE_JUMP && self.highest > 0 && !is_proved {
             return Verdict::TooFar;
         }
         let low = number as u32;
@@ -280,7 +280,7 @@ impl Window {
         self.highest = self.highest.max(number);
         while let Some(&oldest) = self.seen.front() {
             let age = (self.highest as u32).wrapping_sub(oldest);
-            if u64::from(age) < WINDOW {
+            if u64::from(age) < REPLAY_WINDOW_LEN {
                 break;
             }
             self.seen.pop_front();
@@ -317,7 +317,7 @@ mod tests {
             let mut highest = 0;
             for (number, proven) in steps {
                 let verdict = windows.accept(name(1), session(1), Sequence(number), proven);
-                let too_old = number == 0 || number + WINDOW <= highest;
+                let too_old = number == 0 || number + REPLAY_WINDOW_LEN <= highest;
                 let expected = match too_old {
                     true => Verdict::TooOld,
                     false if model.insert(number) => Verdict::Fresh,
@@ -375,13 +375,13 @@ mod tests {
         let accept =
             |windows: &mut Windows, n| windows.accept(name(1), session(1), Sequence(n), false);
         assert_eq!(accept(&mut windows, 7), Verdict::Fresh);
-        assert_eq!(accept(&mut windows, 8 + MAX_STEP), Verdict::TooFar);
+        assert_eq!(accept(&mut windows, 8 + MAX_SEQUENCE_JUMP), Verdict::TooFar);
         let mut proven = Windows::default();
         proven.accept(name(1), session(1), Sequence(7), false);
-        let far = proven.accept(name(1), session(1), Sequence(9 + MAX_STEP), true);
+        let far = proven.accept(name(1), session(1), Sequence(9 + MAX_SEQUENCE_JUMP), true);
         assert_eq!(far, Verdict::Fresh, "a Proof echoes a challenge, so it is no forgery");
         assert_eq!(accept(&mut windows, 8), Verdict::Fresh, "the window has not moved");
-        assert_eq!(accept(&mut windows, 8 + MAX_STEP), Verdict::Fresh);
+        assert_eq!(accept(&mut windows, 8 + MAX_SEQUENCE_JUMP), Verdict::Fresh);
         assert_eq!(accept(&mut windows, 9), Verdict::TooOld);
         windows.confirm(name(1), session(1), Sequence(10));
         let replayed = (1..=10).all(|n| accept(&mut windows, n) == Verdict::Replayed);

@@ -11,17 +11,17 @@ use super::NameHash;
 use crate::Session;
 
 /// The bytes that the digests of all buckets take in a datagram.
-pub(crate) const SHORT_BYTES: usize = 512;
+pub(crate) const SHORT_DIGESTS_LEN: usize = 512;
 
 /// The fewest and the most buckets.
-const FEWEST: usize = 64;
-pub(crate) const MOST: usize = FEWEST << FINEST;
+const MIN_BUCKETS: usize = 64;
+pub(crate) const MAX_BUCKETS: usize = MIN_BUCKETS << MAX_BUCKET_BITS;
 
-/// The highest [`Fineness`].
-const FINEST: u8 = 3;
+/// The highest [`BucketBits`].
+const MAX_BUCKET_BITS: u8 = 3;
 
 /// The limit of members in one bucket, on average. It holds for up to 8,192 members.
-const PER_BUCKET: usize = 16;
+const MEMBERS_PER_BUCKET: usize = 16;
 
 /// The digest of several members.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -52,12 +52,12 @@ impl Digest {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Digests {
     pub(crate) all: Digest,
-    buckets: [Digest; MOST],
+    buckets: [Digest; MAX_BUCKETS],
 }
 
 impl Default for Digests {
     fn default() -> Self {
-        Self { all: Digest::default(), buckets: [Digest::default(); MOST] }
+        Self { all: Digest::default(), buckets: [Digest::default(); MAX_BUCKETS] }
     }
 }
 
@@ -65,36 +65,36 @@ impl Digests {
     /// Adds a member, with the version of its record that is known.
     pub(crate) const fn add(&mut self, hash: NameHash, session: Session, version: u64) {
         self.all.add(hash, session, version);
-        self.buckets[FINEST_OF_ALL.bucket(hash.high())].add(hash, session, version);
+        self.buckets[FINEST_BUCKETS.bucket(hash.high())].add(hash, session, version);
     }
 
     /// Takes out a member that was added like this.
     pub(crate) const fn subtract(&mut self, hash: NameHash, session: Session, version: u64) {
         self.all.subtract(hash, session, version);
-        self.buckets[FINEST_OF_ALL.bucket(hash.high())].subtract(hash, session, version);
+        self.buckets[FINEST_BUCKETS.bucket(hash.high())].subtract(hash, session, version);
     }
 
     /// Returns the digests as they travel. The salt should be random: two different digests may look equal, but not with every
     /// salt.
-    pub(crate) fn shortened(&self, fineness: Fineness, salt: u16) -> ShortDigests {
-        let mut bytes = [0; SHORT_BYTES];
-        let finest_in_one = MOST / fineness.buckets();
-        let each = SHORT_BYTES / fineness.buckets();
-        for n in 0..fineness.buckets() {
+    pub(crate) fn shortened(&self, bucket_bits: BucketBits, salt: u16) -> ShortDigests {
+        let mut bytes = [0; SHORT_DIGESTS_LEN];
+        let finest_in_one = MAX_BUCKETS / bucket_bits.buckets();
+        let each = SHORT_DIGESTS_LEN / bucket_bits.buckets();
+        for n in 0..bucket_bits.buckets() {
             let mut bucket = Digest::default();
             for finest in &self.buckets[n * finest_in_one..][..finest_in_one] {
                 bucket.0 = bucket.0.wrapping_add(finest.0);
             }
             bytes[n * each..][..each].copy_from_slice(&bucket.shortened(salt)[..each]);
         }
-        ShortDigests { fineness, salt, bytes }
+        ShortDigests { bucket_bits, salt, bytes }
     }
 
     /// Returns the buckets that differ from those of another node.
     pub(crate) fn differences(&self, theirs: &ShortDigests) -> BucketSet {
-        let ours = self.shortened(theirs.fineness, theirs.salt);
-        let each = SHORT_BYTES / theirs.fineness.buckets();
-        let mut differ = BucketSet { fineness: theirs.fineness, ..BucketSet::default() };
+        let ours = self.shortened(theirs.bucket_bits, theirs.salt);
+        let each = SHORT_DIGESTS_LEN / theirs.bucket_bits.buckets();
+        let mut differ = BucketSet { bucket_bits: theirs.bucket_bits, ..BucketSet::default() };
         let pairs = ours.bytes.chunks(each).zip(theirs.bytes.chunks(each));
         for (n, (ours, theirs)) in pairs.enumerate() {
             if ours != theirs {
@@ -108,25 +108,27 @@ impl Digests {
 /// The digests of all buckets, as they travel.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ShortDigests {
-    pub(crate) fineness: Fineness,
+    pub(crate) bucket_bits: BucketBits,
     pub(crate) salt: u16,
-    pub(crate) bytes: [u8; SHORT_BYTES],
+    pub(crate) bytes: [u8; SHORT_DIGESTS_LEN],
 }
 
 /// How many buckets there are: 64, or 128, 256 or 512.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Fineness(u8);
+pub(crate) struct BucketBits(u8);
 
-const FINEST_OF_ALL: Fineness = Fineness(FINEST);
+const FINEST_BUCKETS: BucketBits = BucketBits(MAX_BUCKET_BITS);
 
-impl Fineness {
+impl BucketBits {
     /// Returns how fine the buckets of a cluster with so many members should be.
     pub(crate) const fn for_members(members: usize) -> Self {
-        let mut fineness = Self(0);
-        while fineness.0 < FINEST && fineness.buckets() * PER_BUCKET < members {
-            fineness.0 += 1;
+        let mut bucket_bits = Self(0);
+        while bucket_bits.0 < MAX_BUCKET_BITS
+            && bucket_bits.buckets() * MEMBERS_PER_BUCKET < members
+        {
+            bucket_bits.0 += 1;
         }
-        fineness
+        bucket_bits
     }
 
     pub(crate) const fn to_u8(self) -> u8 {
@@ -134,11 +136,11 @@ impl Fineness {
     }
 
     pub(crate) const fn from_u8(number: u8) -> Option<Self> {
-        if number <= FINEST { Some(Self(number)) } else { None }
+        if number <= MAX_BUCKET_BITS { Some(Self(number)) } else { None }
     }
 
     const fn buckets(self) -> usize {
-        FEWEST << self.0
+        MIN_BUCKETS << self.0
     }
 
     /// Returns the bucket of a name by the first half of its hash.
@@ -150,25 +152,25 @@ impl Fineness {
 /// Some of the buckets.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct BucketSet {
-    fineness: Fineness,
+    bucket_bits: BucketBits,
     /// One bit for each bucket, the lowest of the first word for bucket 0.
-    words: [u64; MOST / 64],
+    words: [u64; MAX_BUCKETS / 64],
 }
 
 impl BucketSet {
     pub(crate) fn is_empty(&self) -> bool {
-        self.words == [0; MOST / 64]
+        self.words == [0; MAX_BUCKETS / 64]
     }
 
     /// Returns whether the bucket of a name belongs to the set, by the first half of its hash.
     pub(crate) const fn contains(&self, high: u64) -> bool {
-        let n = self.fineness.bucket(high);
+        let n = self.bucket_bits.bucket(high);
         self.words[n / 64] >> (n % 64) & 1 == 1
     }
 
     /// Returns the words that have a bit for a bucket. There are 1, 2, 4 or 8.
     pub(crate) fn words(&self) -> &[u64] {
-        &self.words[..self.fineness.buckets() / 64]
+        &self.words[..self.bucket_bits.buckets() / 64]
     }
 
     /// Returns the set that has these words; none if their number is not possible.
@@ -176,8 +178,8 @@ impl BucketSet {
         if !words.len().is_power_of_two() {
             return None;
         }
-        let fineness = Fineness::from_u8(u8::try_from(words.len().ilog2()).ok()?)?;
-        let mut set = Self { fineness, ..Self::default() };
+        let bucket_bits = BucketBits::from_u8(u8::try_from(words.len().ilog2()).ok()?)?;
+        let mut set = Self { bucket_bits, ..Self::default() };
         set.words[..words.len()].copy_from_slice(words);
         Some(set)
     }

@@ -16,7 +16,7 @@ pub const PORT_SPAN: u16 = 16;
 pub const KERNEL_PORT: u16 = 4746;
 
 /// The limit of further addresses of one member.
-pub(crate) const MAX_MORE: usize = 4;
+pub(crate) const MAX_EXTRA_ENDPOINTS: usize = 4;
 
 /// Where a member may be reached: an IPv4 address, an IPv6 address, or both, and further ones to try.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub struct Endpoints {
     /// The first endpoint for peers with an IPv6 socket.
     pub v6: Option<SocketAddrV6>,
     /// Those to try if the first ones do not answer.
-    pub(crate) more: [Option<SocketAddr>; MAX_MORE],
+    pub(crate) more: [Option<SocketAddr>; MAX_EXTRA_ENDPOINTS],
 }
 
 impl Endpoints {
@@ -87,7 +87,7 @@ impl Endpoints {
         if self.contains(addr) {
             return;
         }
-        let free = self.more.iter().position(Option::is_none).unwrap_or(MAX_MORE - 1);
+        let free = self.more.iter().position(Option::is_none).unwrap_or(MAX_EXTRA_ENDPOINTS - 1);
         self.more[free] = Some(addr);
     }
 
@@ -121,7 +121,7 @@ impl Endpoints {
 
     /// Returns only the first endpoint of each family.
     pub(crate) const fn firsts(self) -> Self {
-        Self { more: [None; MAX_MORE], ..self }
+        Self { more: [None; MAX_EXTRA_ENDPOINTS], ..self }
     }
 
     /// Takes over the first endpoints of `others`. Those that were first become further ones.

@@ -12,9 +12,9 @@ mod status;
 mod time;
 mod version;
 
-pub(crate) use digest::{BucketSet, Digest, Digests, Fineness, SHORT_BYTES, ShortDigests};
+pub(crate) use digest::{BucketBits, BucketSet, Digest, Digests, SHORT_DIGESTS_LEN, ShortDigests};
 pub use endpoints::{DEFAULT_PORT, Endpoints, KERNEL_PORT, PORT_SPAN, is_allowed};
-pub(crate) use endpoints::{MAX_MORE, canonical, is_usable};
+pub(crate) use endpoints::{MAX_EXTRA_ENDPOINTS, canonical, is_usable};
 pub use identity::{Identity, Session};
 pub use ids::RequestId;
 pub(crate) use ids::{Id, Index, ProbeNumber};

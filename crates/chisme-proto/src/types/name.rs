@@ -17,11 +17,11 @@ pub const MAX_CLUSTER_NAME_LEN: usize = 64;
 /// Both parts consist of ASCII letters, digits, `_`, `-` and `.`; the whole is at most 255 bytes.
 /// As in Erlang, a host with a dot makes the name *long*, one without makes it *short*.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct NodeName(Arc<Spelled>);
+pub struct NodeName(Arc<HashedName>);
 
 /// A name and its hash, which is asked for far more often than it changes.
 #[derive(PartialEq, Eq, PartialOrd, Ord, Hash)]
-struct Spelled {
+struct HashedName {
     text: Box<str>,
     hash: NameHash,
 }
@@ -130,13 +130,13 @@ impl NodeName {
         if local.is_empty() || host.is_empty() {
             return Err(NameError::NotNameAtHost(text.to_owned()));
         }
-        Ok(Self(Arc::new(Spelled { hash: NameHash::of_text(text), text: text.into() })))
+        Ok(Self(Arc::new(HashedName { hash: NameHash::of_text(text), text: text.into() })))
     }
 
     /// Returns a name with a hash that it does not have, because nobody can search for such names in a test.
     #[cfg(test)]
     pub(crate) fn with_hash(text: &str, hash: [u8; 16]) -> Self {
-        Self(Arc::new(Spelled { hash: NameHash::from_bytes(hash), text: text.into() }))
+        Self(Arc::new(HashedName { hash: NameHash::from_bytes(hash), text: text.into() }))
     }
 
     /// Returns the whole name.
@@ -254,28 +254,28 @@ fn check_characters(whole: &str, part: &str) -> Result<(), NameError> {
 }
 
 /// The fewest and the most places for names that a thread remembers, and the number of places that each name may have.
-const FEWEST_PLACES: usize = 512;
-const MOST_PLACES: usize = 65_536;
-const CHOICES: usize = 8;
+const MIN_CACHE_SLOTS: usize = 512;
+const MAX_CACHE_SLOTS: usize = 65_536;
+const CACHE_WAYS: usize = 8;
 
 /// The names that a thread has read of late.
-struct Names {
-    places: Vec<Option<NodeName>>,
+struct NameCache {
+    slots: Vec<Option<NodeName>>,
 }
 
 thread_local! {
     /// All nodes of a simulation share them.
-    static READ: RefCell<Names> = const { RefCell::new(Names { places: Vec::new() }) };
+    static NAME_CACHE: RefCell<NameCache> = const { RefCell::new(NameCache { slots: Vec::new() }) };
 }
 
 impl NodeName {
     /// Reads the bytes of a name. A name that was read before is neither checked nor hashed again.
     pub(crate) fn read(text: &[u8]) -> Option<Self> {
-        READ.with_borrow_mut(|names| names.read(text))
+        NAME_CACHE.with_borrow_mut(|names| names.read(text))
     }
 }
 
-impl Names {
+impl NameCache {
     fn read(&mut self, text: &[u8]) -> Option<NodeName> {
         for known in self.choices(text).iter().flatten() {
             if known.as_str().as_bytes() == text {
@@ -283,7 +283,7 @@ impl Names {
             }
         }
         let name = NodeName::parse(std::str::from_utf8(text).ok()?).ok()?;
-        while self.choices(text).iter().all(Option::is_some) && self.places.len() < MOST_PLACES {
+        while self.choices(text).iter().all(Option::is_some) && self.slots.len() < MAX_CACHE_SLOTS {
             self.grow();
         }
         self.keep(&name);
@@ -292,11 +292,11 @@ impl Names {
 
     /// Returns the places that a name may have.
     fn choices(&mut self, text: &[u8]) -> &mut [Option<NodeName>] {
-        if self.places.is_empty() {
-            self.places.resize(FEWEST_PLACES, None);
+        if self.slots.is_empty() {
+            self.slots.resize(MIN_CACHE_SLOTS, None);
         }
-        let first = place_of(text, self.places.len());
-        &mut self.places[first..][..CHOICES]
+        let first = slot_of(text, self.slots.len());
+        &mut self.slots[first..][..CACHE_WAYS]
     }
 
     /// Remembers a name. If all its places are taken, the first one is given up.
@@ -308,8 +308,8 @@ impl Names {
 
     /// Makes twice as many places.
     fn grow(&mut self) {
-        let more = vec![None; self.places.len() * 2];
-        for name in std::mem::replace(&mut self.places, more).into_iter().flatten() {
+        let more = vec![None; self.slots.len() * 2];
+        for name in std::mem::replace(&mut self.slots, more).into_iter().flatten() {
             self.keep(&name);
         }
     }
@@ -317,13 +317,13 @@ impl Names {
 
 /// Returns the first of the places that a name may have. An attacker that chooses names can also choose their places. Then
 /// names are parsed again each time, which only costs time.
-fn place_of(text: &[u8], places: usize) -> usize {
+fn slot_of(text: &[u8], slots: usize) -> usize {
     // FNV-1a.
     let mut hash = 0xcbf2_9ce4_8422_2325_u64;
     for byte in text {
         hash = (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
     }
-    (hash ^ hash >> 32) as usize % (places - CHOICES + 1)
+    (hash ^ hash >> 32) as usize % (slots - CACHE_WAYS + 1)
 }
 
 #[cfg(test)]
@@ -351,7 +351,7 @@ mod tests {
     #[test]
     fn cached_names_equal_parsed_names() {
         // Twice as many names as places, each used twice.
-        for n in (0..2 * MOST_PLACES).chain(0..2 * MOST_PLACES) {
+        for n in (0..2 * MAX_CACHE_SLOTS).chain(0..2 * MAX_CACHE_SLOTS) {
             let text = format!("n{n}@host{}", n % 7);
             let name = NodeName::read(text.as_bytes()).expect("valid");
             assert_eq!((name.as_str(), &name), (&*text, &NodeName::parse(&text).expect("valid")));
@@ -372,11 +372,11 @@ mod tests {
 
     #[test]
     fn thousands_of_names_have_a_place_each() {
-        let mut names = Names { places: Vec::new() };
+        let mut names = NameCache { slots: Vec::new() };
         for n in 0..10_000 {
             names.read(format!("n{n}@host").as_bytes()).expect("valid");
         }
-        let kept: std::collections::BTreeSet<&NodeName> = names.places.iter().flatten().collect();
+        let kept: std::collections::BTreeSet<&NodeName> = names.slots.iter().flatten().collect();
         assert!(kept.len() > 9_990, "{}", kept.len());
     }
 }

@@ -299,10 +299,10 @@ fn check_map(what: &'static str, map: &BTreeMap<String, String>) -> Result<(), R
 }
 
 fn check_length(what: &'static str, text: &str, limit: usize) -> Result<(), RecordError> {
-    const SHOWN: usize = 40;
+    const QUOTED_CHARS: usize = 40;
     if text.len() <= limit {
         return Ok(());
     }
-    let start = text.chars().take(SHOWN).collect();
+    let start = text.chars().take(QUOTED_CHARS).collect();
     Err(RecordError::TooLong { what, start, len: text.len(), limit })
 }

@@ -1,4 +1,4 @@
-//! Which of two statuses of a member counts. Rule 4: a higher incarnation overrides a Down.
+//! The status of a member, and the precedence between two statuses. Rule 4: a higher incarnation overrides a Down.
 
 use super::numbered;
 

@@ -19,7 +19,7 @@ pub(crate) const OVERHEAD: usize = HEADER_LEN + TAG_LEN;
 const SALT_LEN: usize = 8;
 
 /// The most bytes that sealing adds behind the body.
-pub(crate) const LONGEST_SEAL: usize = TAG_LEN + SALT_LEN;
+pub(crate) const MAX_SEAL_LEN: usize = TAG_LEN + SALT_LEN;
 
 /// The longest body that is sent. It has the same length in a cluster that encrypts.
 pub(crate) const MAX_BODY: usize = MAX_DATAGRAM - OVERHEAD - SALT_LEN;

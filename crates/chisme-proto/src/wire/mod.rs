@@ -21,16 +21,16 @@ pub(crate) use bodies::handshake::{
 };
 pub(crate) use bodies::keys::{KeyOrder, KeysBody};
 pub(crate) use bodies::message::{
-    LatestRow, MAX_NUMBER, MAX_PART_BYTES, MessageBody, MissingRange, Origin, Sent, StreamPage,
-    StreamRow,
+    LatestRow, MAX_MESSAGE_NUMBER, MAX_PART_BYTES, MessageBody, MessagePart, MissingRange, Origin,
+    StreamPage, StreamRow,
 };
 #[cfg(test)]
 pub(crate) use bodies::record::FRAGMENT_BYTES;
 pub(crate) use bodies::record::{
-    RecordBody, RecordKey, RecordPart, RecordQuestion, RecordRow, Stamp, fragment_range, fragments,
+    RecordBody, RecordKey, RecordPart, RecordRequest, RecordRow, Stamp, fragment_range, fragments,
 };
 pub use bodies::swim::SwimMessage;
-pub(crate) use bodies::swim::{Message, Packet, PacketWriter, PeerRef, SHORTEST_UPDATE, Update};
+pub(crate) use bodies::swim::{MIN_UPDATE_LEN, Message, Packet, PacketWriter, PeerRef, Update};
 pub(crate) use codec::{Malformed, decode_all, decode_prefix, decode_record, encode, encoded_len};
 #[cfg(test)]
 pub(crate) use encoded_record::record_from_bytes;

@@ -19,7 +19,7 @@ mod tag {
 pub(crate) const SECTION_HEADER_LEN: usize = 3;
 
 /// Room beside a SWIM packet: for its header, a digest in a section of its own, and the tag.
-const BESIDE_PACKET: usize = 2 * SECTION_HEADER_LEN + 9 + TAG_LEN;
+const PACKET_OVERHEAD: usize = 2 * SECTION_HEADER_LEN + 9 + TAG_LEN;
 
 /// The sender of a datagram. Its session is in the envelope.
 #[derive(Clone, Debug, PartialEq, Eq, bincode::Encode, bincode::BorrowDecode)]
@@ -37,7 +37,7 @@ impl Body<'_> {
         section(tag::SENDER, datagram, |out| encode(sender, out));
         section(tag::BODY, datagram, |out| {
             if let Self::Swim(packet) = self {
-                out.reserve(packet.len() + BESIDE_PACKET);
+                out.reserve(packet.len() + PACKET_OVERHEAD);
             }
             self.encode(out);
         });

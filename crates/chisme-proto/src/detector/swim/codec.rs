@@ -11,15 +11,15 @@ use foca::{Header, Member, State};
 use crate::MemberState;
 use crate::types::Index;
 use crate::wire::codec::BorrowDecode;
-use crate::wire::{Malformed, Message, SHORTEST_UPDATE, decode_prefix, encode};
+use crate::wire::{MIN_UPDATE_LEN, Malformed, Message, decode_prefix, encode};
 
 /// foca's packets begin with the sender, its incarnation and the receiver. These bytes do not travel, because the
 /// envelope and the Sender section tell the same.
-pub(super) const ADDRESSES: usize = 4 + 2 + 4;
+pub(super) const FOCA_HEADER_LEN: usize = 4 + 2 + 4;
 
 /// A placeholder begins with its length and the place of the member. Every update is longer than that.
-const PLACEHOLDER: usize = 2 + 4;
-const _: () = assert!(PLACEHOLDER <= SHORTEST_UPDATE);
+const PLACEHOLDER_LEN: usize = 2 + 4;
+const _: () = assert!(PLACEHOLDER_LEN <= MIN_UPDATE_LEN);
 
 /// The length of the update for which foca writes the next placeholder. foca knows neither names nor addresses, so
 /// `Swim` sets it before it tells foca of a change.
@@ -58,7 +58,7 @@ impl foca::Codec<Index> for Codec {
         member: &Member<Index>,
         packet: impl BufMut,
     ) -> Result<(), Malformed> {
-        let len = self.next_len.load(Ordering::Relaxed).max(PLACEHOLDER);
+        let len = self.next_len.load(Ordering::Relaxed).max(PLACEHOLDER_LEN);
         let mut bytes = Vec::with_capacity(len);
         bytes.put_u16(u16::try_from(len).map_err(|_| Malformed)?);
         bytes.put_u32(member.id().to_u32());
@@ -73,7 +73,7 @@ impl foca::Codec<Index> for Codec {
 }
 
 /// Returns whether foca's updates, and what this node says of itself, travel with this message. The `first` update of
-/// `Swim::finish` travels with any. A member that reaches few others suspects many, and its questions to relays must not spread
+/// `Swim::finish` travels with any. A member that reaches few others suspects many, and its PingReqs must not spread
 /// that.
 pub(super) const fn carries_updates<M>(message: &Message<M>) -> bool {
     matches!(message, Message::Ping(_) | Message::Ack(_) | Message::Gossip)
@@ -81,21 +81,21 @@ pub(super) const fn carries_updates<M>(message: &Message<M>) -> bool {
 
 /// Reads a packet that foca has written. Returns its message, and the members that it tells of.
 pub(super) fn read_packet(packet: &[u8]) -> Result<(Message<Index>, Vec<Index>), Malformed> {
-    let mut rest = packet.get(ADDRESSES..).ok_or(Malformed)?;
+    let mut rest = packet.get(FOCA_HEADER_LEN..).ok_or(Malformed)?;
     let message = take(&mut rest)?;
     let mut members = Vec::new();
     let count = rest.try_get_u16().unwrap_or(0);
     for _ in 0..count {
         let len = usize::from(rest.try_get_u16().map_err(|_| Malformed)?);
         members.push(take_index(&mut rest)?);
-        rest = rest.get(len - PLACEHOLDER..).ok_or(Malformed)?;
+        rest = rest.get(len - PLACEHOLDER_LEN..).ok_or(Malformed)?;
     }
     Ok((message, members))
 }
 
 /// Returns the bytes with which a packet begins.
 pub(super) fn write_header(header: &Header<Index>) -> Result<Vec<u8>, Malformed> {
-    let mut bytes = Vec::with_capacity(ADDRESSES + 32);
+    let mut bytes = Vec::with_capacity(FOCA_HEADER_LEN + 32);
     bytes.put_u32(header.src.to_u32());
     bytes.put_u16(header.src_incarnation);
     bytes.put_u32(header.dst.to_u32());
@@ -152,7 +152,7 @@ impl From<Message<Index>> for foca::Message<Index> {
     }
 }
 
-/// Returns the message as it travels. foca has others, which it never sends here: `join` and `sync` do their work.
+/// Returns the message as it travels. foca has others, which it never sends here: `join` and anti-entropy do their work.
 fn to_wire(message: &foca::Message<Index>) -> Result<Message<Index>, Malformed> {
     match *message {
         foca::Message::Ping(number) => Ok(Message::Ping(number)),

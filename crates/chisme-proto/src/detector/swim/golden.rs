@@ -2,9 +2,9 @@
 
 use std::net::SocketAddr;
 
-use super::{Swim, TRANSMISSIONS, Written};
+use super::{MAX_TRANSMISSIONS, Swim, Written};
 use crate::context::Audience;
-use crate::membership::{Me, Members};
+use crate::membership::{LocalMember, Members};
 use crate::types::{Evidence, Id, Status};
 use crate::wire::tests::golden::{addr, check, hex, name};
 use crate::wire::{Message, Packet, PacketWriter, PeerRef, Update};
@@ -27,18 +27,18 @@ fn members() -> (Members, Id, Id) {
 }
 
 /// Returns the answer of `n1@host` to the first of these members. It tells of all of them.
-fn answer(question: Message, members: &Members, about: &[Id]) -> Vec<u8> {
+fn answer(request: Message, members: &Members, about: &[Id]) -> Vec<u8> {
     let endpoints = Endpoints::one(addr("10.0.0.1:4747"));
     let identity = Identity { name: name("n1@host"), session: session(0), endpoints };
-    let me = Me::new(identity, Instant::default());
-    let mut swim = Swim::new(&Detector::default(), &me, [7; 32]);
+    let local = LocalMember::new(identity, Instant::default());
+    let mut swim = Swim::new(&Detector::default(), &local, [7; 32]);
     for id in about {
         swim.apply(members.exactly(id).expect("a member"), Audience::Both);
     }
     let asker = members.exactly(&about[0]).expect("a member");
-    let mut written = swim.receive(asker, question, &me, members);
+    let mut written = swim.receive(asker, request, &local, members);
     let Written { message, about, .. } = written.pop().expect("foca answers");
-    swim.finish(message, None, &about, &me, members)
+    swim.finish(message, None, &about, &local, members)
 }
 
 const fn alive(incarnation: u16) -> Status {
@@ -111,14 +111,14 @@ fn gossip_ends_after_some_packets() {
     members.apply(n2, alive(0), None, Instant::default());
     let identity =
         Identity { name: name("n1@host"), session: session(0), endpoints: Endpoints::default() };
-    let me = Me::new(identity, Instant::default());
-    let mut swim = Swim::new(&Detector::default(), &me, [7; 32]);
+    let local = LocalMember::new(identity, Instant::default());
+    let mut swim = Swim::new(&Detector::default(), &local, [7; 32]);
     swim.apply(members.exactly(&n2).expect("a member"), Audience::Both);
-    for _ in 0..TRANSMISSIONS {
-        assert!(swim.has_news());
+    for _ in 0..MAX_TRANSMISSIONS {
+        assert!(swim.has_pending_gossip());
         assert_eq!(swim.next_updates(), [n2.index]);
     }
-    assert!(!swim.has_news());
+    assert!(!swim.has_pending_gossip());
 }
 
 #[test]

@@ -1,15 +1,15 @@
 //! foca does SWIM. This module hands it what happens, and takes the packets that it writes. No other module uses foca.
 //!
 //! foca holds the state and the incarnation of up to 256 members that are up, and the incarnation of this node. It probes a member in
-//! every second probe period, asks relays if that does not answer, and suspects it at last. It answers the questions of others, relays
+//! every second probe period, asks relays if that does not answer, and suspects it at last. It answers the probes of others, relays
 //! them, and refutes suspicions of this node. Updates wait in its queue, and travel with Pings, Acks and Gossip.
 //!
 //! It knows a member by its place in the member table: it searches all its members for each update, and the less memory they
 //! take, the faster that is. Names and addresses are in the member table, and the table says which of two
 //! statuses counts: `Node::apply_update` changes it first, and foca then. Only when a probe of foca fails, foca changes first,
-//! and the table follows in the same input. foca ends no suspicion: see `detector`.
+//! and the table follows in the same input. foca ends no suspicion: see `verifier`.
 //!
-//! This file keeps foca in step with the member table. `probes` runs its probes, and `news` puts updates into packets.
+//! This file keeps foca in step with the member table. `probes` runs its probes, and `piggyback` puts updates into packets.
 
 mod codec;
 #[cfg(test)]
@@ -27,20 +27,20 @@ use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
 use crate::context::{Audience, Context};
-use crate::membership::{Entry, Me, Members};
+use crate::membership::{Entry, LocalMember, Members};
 use crate::types::{Id, Incarnation, Index, NameHash, ProbeNumber};
 use crate::wire::{Message, PeerRef, encoded_len};
 use crate::{Detector, Usage};
 use codec::{Codec, NextLen, read_packet, to_foca, write_header};
-use pending::Untold;
+use pending::PendingUpdates;
 
 pub(crate) use probes::ProbePeriod;
 
 /// How many packets carry an update, besides those to the neighbours.
-const TRANSMISSIONS: u8 = 8;
+const MAX_TRANSMISSIONS: u8 = 8;
 
 /// The limit of members that foca knows.
-const MOST_MEMBERS: usize = 256;
+const MAX_FOCA_MEMBERS: usize = 256;
 
 impl foca::Identity for Index {
     type Addr = Self;
@@ -89,10 +89,10 @@ pub(crate) struct Swim {
     next_len: NextLen,
     probe: Option<Probe>,
     /// Whether the last probe went to the successor of this node.
-    asked_successor: bool,
+    probed_successor: bool,
     /// How many more packets tell what this node says of itself. foca has only the updates about others in its queue.
-    own_news: u8,
-    untold: Untold,
+    own_transmissions: u8,
+    pending: PendingUpdates,
     /// Errors that foca has reported. Each is a defect.
     pub(crate) errors: u64,
     /// Whether the members may have changed since the last check.
@@ -116,24 +116,24 @@ struct Effects {
 
 impl Swim {
     /// A foca that knows nobody but this node.
-    pub(crate) fn new(detector: &Detector, me: &Me, seed: [u8; 32]) -> Self {
+    pub(crate) fn new(detector: &Detector, local: &LocalMember, seed: [u8; 32]) -> Self {
         let next_len = NextLen::default();
         let codec = Codec { next_len: NextLen::clone(&next_len) };
         let rng = ChaCha8Rng::from_seed(seed);
         let mut swim = Self {
-            foca: Foca::new(Index::OWN, foca_config(detector, me.room()), rng, codec),
-            own_hash: me.hash,
+            foca: Foca::new(Index::OWN, foca_config(detector, local.room()), rng, codec),
+            own_hash: local.hash,
             halvings: 0,
             effects: Effects::default(),
             next_len,
             probe: None,
-            asked_successor: true,
-            own_news: 0,
-            untold: Untold::default(),
+            probed_successor: true,
+            own_transmissions: 0,
+            pending: PendingUpdates::default(),
             errors: 0,
             is_unchecked: false,
         };
-        if let Some(refuted) = me.incarnation.checked_sub(1) {
+        if let Some(refuted) = local.incarnation.checked_sub(1) {
             swim.refute(refuted);
         }
         swim
@@ -141,8 +141,8 @@ impl Swim {
 
     /// Replaces foca by one that knows the same members, and has nothing to tell of them.
     pub(crate) fn restart(&mut self, cx: &mut Context<'_>) {
-        let mut swim = Self::new(&cx.config.detector, cx.me, cx.rng.random());
-        swim.own_news = self.own_news;
+        let mut swim = Self::new(&cx.config.detector, cx.local, cx.rng.random());
+        swim.own_transmissions = self.own_transmissions;
         swim.errors += self.errors;
         swim.halvings = self.halvings;
         for member in cx.members.iter().filter(|member| member.is_up()) {
@@ -154,7 +154,7 @@ impl Swim {
 
     fn call(&mut self, call: impl FnOnce(&mut Foca, &mut Effects) -> Result<(), foca::Error>) {
         match call(&mut self.foca, &mut self.effects) {
-            // A faulty member may ask this node to relay a question to itself.
+            // A faulty member may ask this node to relay a probe to itself.
             Ok(()) | Err(foca::Error::IndirectForOurselves) => {}
             Err(error) => {
                 self.errors += 1;
@@ -168,7 +168,7 @@ impl Swim {
     /// Rule 4: a higher incarnation overrides a Down. To foca a Down is final, so it does not keep members that are down.
     pub(crate) fn apply(&mut self, member: &Entry, audience: Audience) {
         if matches!(audience, Audience::Neighbours | Audience::Both) {
-            self.untold.add(member);
+            self.pending.add(member);
         }
         let waits_in_queue = matches!(audience, Audience::RandomMembers | Audience::Both);
         if !waits_in_queue && !self.may_keep(member) {
@@ -212,7 +212,7 @@ impl Swim {
 
     /// Limits the members that foca knows, because it goes through all of them for each update.
     pub(crate) fn limit_members(&mut self, members: &Members) {
-        while self.foca.num_members() > MOST_MEMBERS {
+        while self.foca.num_members() > MAX_FOCA_MEMBERS {
             self.halvings += 1;
             let known: Vec<Index> = self.foca.iter_members().map(|member| *member.id()).collect();
             for index in known {
@@ -221,7 +221,7 @@ impl Swim {
                 }
             }
         }
-        while self.halvings > 0 && self.foca.num_members() < MOST_MEMBERS / 4 {
+        while self.halvings > 0 && self.foca.num_members() < MAX_FOCA_MEMBERS / 4 {
             self.halvings -= 1;
             for member in members.iter().filter(|member| member.is_up()) {
                 self.apply(member, Audience::Nobody);
@@ -236,13 +236,13 @@ impl Swim {
         self.call(|foca, effects| foca.apply_many(std::iter::once(suspicion), false, effects));
         // foca would tell one random member. This node tells its neighbours.
         self.effects.written.clear();
-        self.tell_of_self();
+        self.announce_self();
         accused + 1
     }
 
     /// Others have to hear what this node says of itself now.
-    pub(crate) const fn tell_of_self(&mut self) {
-        self.own_news = TRANSMISSIONS;
+    pub(crate) const fn announce_self(&mut self) {
+        self.own_transmissions = MAX_TRANSMISSIONS;
     }
 
     /// A member that is up has sent a message. Returns what foca answers.
@@ -250,14 +250,14 @@ impl Swim {
         &mut self,
         from: &Entry,
         message: Message,
-        me: &Me,
+        local: &LocalMember,
         members: &Members,
     ) -> Vec<Written> {
         // This node may not know the member that the message names. To foca it is `STRANGER` then, and foca repeats that in its
         // answer.
         let named = message.member();
         let message = message.rename(|peer| {
-            if peer == me.peer_ref() {
+            if peer == local.peer_ref() {
                 return Index::OWN;
             }
             members.named(&peer).map_or(Index::STRANGER, |entry| entry.id().index)
@@ -265,7 +265,7 @@ impl Swim {
         let is_needed = match message {
             Message::Gossip => false,
             Message::Ack(_) => self.is_probing(from),
-            // Otherwise it answers a question of the detector. foca would take it for an answer of the member that it probes.
+            // Otherwise it answers a probe of the verifier. foca would take it for an answer of the member that it probes.
             Message::ForwardedAck(target, _) => {
                 self.probe.is_some_and(|probe| probe.member.index == target)
             }
@@ -291,7 +291,7 @@ impl Swim {
             let message = message.rename(|member| match named {
                 Some(stranger) if member == Index::STRANGER => stranger,
                 // Place 0 has no entry: it is this node.
-                _ => members.at(member).map_or(me.peer_ref(), Entry::peer_ref),
+                _ => members.at(member).map_or(local.peer_ref(), Entry::peer_ref),
             });
             answers.push(Written { to, message, about });
         }
@@ -323,7 +323,7 @@ impl Swim {
         if self.foca.updates_backlog() > 0 {
             self.restart(cx);
         } else {
-            self.untold = Untold::default();
+            self.pending = PendingUpdates::default();
             self.excuse_probe();
         }
     }
@@ -372,7 +372,7 @@ impl foca::Runtime<Index> for &mut Effects {
                 self.probe_timer = Some(event);
             }
             foca::Timer::SendIndirectProbe { .. } => self.relay_timer = Some(event),
-            // `detector` ends suspicions, and the member table forgets members that are down.
+            // `verifier` ends suspicions, and the member table forgets members that are down.
             _ => {}
         }
     }
@@ -383,11 +383,11 @@ fn foca_config(detector: &Detector, room: usize) -> foca::Config {
         probe_period: detector.probe_period,
         probe_rtt: detector.probe_timeout,
         num_indirect_probes: NonZeroUsize::MIN,
-        max_transmissions: NonZeroU8::new(TRANSMISSIONS).unwrap_or(NonZeroU8::MIN),
+        max_transmissions: NonZeroU8::new(MAX_TRANSMISSIONS).unwrap_or(NonZeroU8::MIN),
         // Unused: `submit_after` drops this timer.
         suspect_to_down_after: detector.suspicion_timeout,
         remove_down_after: None,
-        max_packet_size: NonZeroUsize::MIN.saturating_add(codec::ADDRESSES + room - 1),
+        max_packet_size: NonZeroUsize::MIN.saturating_add(codec::FOCA_HEADER_LEN + room - 1),
         notify_down_members: false,
         periodic_announce: None,
         periodic_announce_to_down_members: None,

@@ -11,7 +11,7 @@ use crate::wire::Update;
 const MAX_LEAVES: usize = 256;
 
 #[derive(Default)]
-pub(super) struct Untold {
+pub(super) struct PendingUpdates {
     /// A member may restart before this node has forwarded its leave. If the neighbours heard only of the new process, they
     /// would report the old one as down.
     leaves: Vec<Update>,
@@ -19,7 +19,7 @@ pub(super) struct Untold {
     changed: BTreeSet<Index>,
 }
 
-impl Untold {
+impl PendingUpdates {
     pub(super) fn is_empty(&self) -> bool {
         self.leaves.is_empty() && self.changed.is_empty()
     }

@@ -3,12 +3,12 @@
 use super::Swim;
 use super::codec::carries_updates;
 use crate::context::Context;
-use crate::membership::{Me, Members};
+use crate::membership::{LocalMember, Members};
 use crate::types::{Id, Index};
 use crate::wire::{Body, Message, PacketWriter, Update};
 
 /// The limit of packets that each neighbour gets at once. They have room for about 300 updates.
-const MOST_PACKETS: usize = 16;
+const MAX_BROADCAST_PACKETS: usize = 16;
 
 impl Swim {
     /// Returns a packet as it travels: first an update if there is one, then what this node says of itself if that is new, and
@@ -18,65 +18,65 @@ impl Swim {
         message: Message,
         first: Option<Update>,
         about: &[Index],
-        me: &Me,
+        local: &LocalMember,
         members: &Members,
     ) -> Vec<u8> {
-        let mut packet = PacketWriter::new(message, me.room());
+        let mut packet = PacketWriter::new(message, local.room());
         if let Some(update) = first {
             packet.add(&update);
         }
         if !carries_updates(&message) {
             return packet.bytes;
         }
-        self.add_own_news(&mut packet, me);
+        self.add_own_update(&mut packet, local);
         add_updates(&mut packet, about, members);
         packet.bytes
     }
 
     /// Returns whether random members have to hear of something.
-    pub(crate) fn has_news(&self) -> bool {
-        self.own_news > 0 || self.foca.updates_backlog() > 0
+    pub(crate) fn has_pending_gossip(&self) -> bool {
+        self.own_transmissions > 0 || self.foca.updates_backlog() > 0
     }
 
     /// Returns whether the neighbours have to hear of something.
-    pub(crate) fn has_news_for_neighbours(&self) -> bool {
-        self.own_news > 0 || !self.untold.is_empty()
+    pub(crate) fn has_pending_broadcast(&self) -> bool {
+        self.own_transmissions > 0 || !self.pending.is_empty()
     }
 
     /// Sends each of these members a packet of waiting updates.
-    pub(crate) fn tell_some(&mut self, members: &[Id], cx: &mut Context<'_>) {
+    pub(crate) fn gossip_to(&mut self, members: &[Id], cx: &mut Context<'_>) {
         for to in members {
             let about = self.next_updates();
-            let packet = self.finish(Message::Gossip, None, &about, cx.me, cx.members);
+            let packet = self.finish(Message::Gossip, None, &about, cx.local, cx.members);
             cx.send_to(*to, Body::Swim(packet.into()));
         }
     }
 
-    /// Sends each neighbour what has changed since the last call, in up to [`MOST_PACKETS`]. Anti-entropy finds the rest.
-    pub(crate) fn tell_neighbours(&mut self, neighbours: &[Id], cx: &mut Context<'_>) {
+    /// Sends each neighbour what has changed since the last call, in up to [`MAX_BROADCAST_PACKETS`]. Anti-entropy finds the rest.
+    pub(crate) fn broadcast_to(&mut self, neighbours: &[Id], cx: &mut Context<'_>) {
         if neighbours.is_empty() {
             return;
         }
-        let updates = self.untold.take(cx.members);
+        let updates = self.pending.take(cx.members);
         let mut rest = updates.as_slice();
-        for _ in 0..MOST_PACKETS {
-            let mut packet = PacketWriter::new(Message::Gossip, cx.me.room());
-            self.add_own_news(&mut packet, cx.me);
-            let told = packet.add_all(rest);
+        for _ in 0..MAX_BROADCAST_PACKETS {
+            let mut packet = PacketWriter::new(Message::Gossip, cx.local.room());
+            self.add_own_update(&mut packet, cx.local);
+            let added = packet.add_all(rest);
             for to in neighbours {
                 cx.send_to(*to, Body::Swim(packet.bytes.clone().into()));
             }
-            rest = &rest[told..];
-            if rest.is_empty() || told == 0 {
+            rest = &rest[added..];
+            if rest.is_empty() || added == 0 {
                 return;
             }
         }
     }
 
     /// Adds what this node says of itself, if that is new.
-    fn add_own_news(&mut self, packet: &mut PacketWriter, me: &Me) {
-        if self.own_news > 0 && packet.add(&me.update()) {
-            self.own_news -= 1;
+    fn add_own_update(&mut self, packet: &mut PacketWriter, local: &LocalMember) {
+        if self.own_transmissions > 0 && packet.add(&local.update()) {
+            self.own_transmissions -= 1;
         }
     }
 

@@ -55,10 +55,10 @@ impl Swim {
         let Written { to, message, about } = self.effects.written.pop()?;
         let Message::Ping(number) = message else { return None };
         let member = cx.members.at(to)?;
-        let packet = self.finish(Message::Ping(number), None, &about, cx.me, cx.members);
-        self.asked_successor = !self.asked_successor;
-        if self.asked_successor
-            && let Some(successor) = cx.members.after(cx.me.hash).find(|next| next.is_alive())
+        let packet = self.finish(Message::Ping(number), None, &about, cx.local, cx.members);
+        self.probed_successor = !self.probed_successor;
+        if self.probed_successor
+            && let Some(successor) = cx.members.after(cx.local.hash).find(|next| next.is_alive())
         {
             // To foca, its own choice has answered.
             self.hand_over(to, Message::Ack(number));
@@ -75,15 +75,15 @@ impl Swim {
         self.probe.map(|probe| probe.member)
     }
 
-    /// Asks these relays if the present probe has no answer. foca writes the question for random members, but it fits any.
-    pub(crate) fn ask_relays(&mut self, relays: Vec<Id>, cx: &mut Context<'_>) {
+    /// Asks these relays if the present probe has no answer. foca writes the PingReq for random members, but it fits any.
+    pub(crate) fn probe_indirectly(&mut self, relays: Vec<Id>, cx: &mut Context<'_>) {
         let Some(timer) = self.effects.relay_timer.take() else { return };
         self.call(|foca, effects| foca.handle_timer(timer, effects));
         let Some(Written { message, about, .. }) = self.effects.written.pop() else { return };
         let Some(target) = self.probed().and_then(|id| cx.members.exactly(&id)) else { return };
         let message = message.rename(|_| target.peer_ref());
         for to in relays {
-            let packet = self.finish(message, None, &about, cx.me, cx.members);
+            let packet = self.finish(message, None, &about, cx.local, cx.members);
             cx.send_to(to, Body::Swim(packet.into()));
         }
     }

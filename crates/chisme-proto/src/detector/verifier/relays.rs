@@ -1,4 +1,4 @@
-//! Chooses the members that probe another one for this node.
+//! Chooses the relays for indirect probes.
 
 use std::collections::BTreeMap;
 
@@ -8,16 +8,16 @@ use crate::membership::Entry;
 use crate::types::{Id, Index, NameHash};
 
 /// The node chooses its relays among so many times the members that it needs.
-const CHOICE: usize = 8;
+const CANDIDATES_PER_RELAY: usize = 8;
 
 /// How many relays are asked about a member that is hard to reach.
-const MANY_RELAYS: usize = 48;
+const CRITICAL_RELAYS: usize = 48;
 
 /// The limit of members that are remembered with the relay that has reached them.
 const MAX_REACHED: usize = 1_024;
 
-/// If this node asks more members than that at the same time, the fault is probably on its own side.
-const FEW: usize = 8;
+/// If this node probes more members than that at the same time, the fault is probably on its own side.
+const LOCAL_FAULT_THRESHOLD: usize = 8;
 
 /// The relays that have worked.
 #[derive(Debug, Default)]
@@ -26,8 +26,8 @@ pub(super) struct Relays {
     reached: BTreeMap<Index, Index>,
     /// The last one that has reached any member.
     last: Option<Index>,
-    /// How many members this node asks at present.
-    pub(super) members_asked: usize,
+    /// How many members this node probes at present.
+    pub(super) members_probed: usize,
 }
 
 impl Relays {
@@ -47,31 +47,31 @@ impl Relays {
         self.reached.remove(&member);
     }
 
-    /// Returns the relays for the next question to a member: one or two that have worked before, the one that this node heard
-    /// last, and the members that follow `last_asked` in the order of name hashes. So after some questions all have tried.
+    /// Returns the relays for the next probe to a member: one or two that have worked before, the one that this node heard
+    /// last, and the members that follow `last_relay` in the order of name hashes. So after some probes all have tried.
     ///
-    /// In a critical moment many are asked, because only one of them may reach it.
+    /// In a critical moment many are probed, because only one of them may reach it.
     pub(super) fn choose(
         &self,
         target: &Entry,
-        last_asked: NameHash,
+        last_relay: NameHash,
         is_critical: bool,
         cx: &Context<'_>,
     ) -> Vec<Id> {
         let mut wanted = usize::from(cx.config.detector.indirect_probes);
-        if is_critical && self.members_asked <= FEW {
-            wanted = wanted.max(MANY_RELAYS);
+        if is_critical && self.members_probed <= LOCAL_FAULT_THRESHOLD {
+            wanted = wanted.max(CRITICAL_RELAYS);
         }
         let mut chosen = Vec::new();
         for proven in [self.reached.get(&target.id().index).copied(), self.last] {
             let Some(relay) = proven.and_then(|index| cx.members.at(index)) else { continue };
-            if can_ask(relay, target) && !chosen.contains(&relay.id()) {
+            if can_relay(relay, target) && !chosen.contains(&relay.id()) {
                 chosen.push(relay.id());
             }
         }
-        let last_heard = cx.me.hearing.from.and_then(|hash| cx.members.find(hash));
+        let last_heard = cx.local.health.from.and_then(|hash| cx.members.find(hash));
         if let Some(heard) = last_heard
-            && can_ask(heard, target)
+            && can_relay(heard, target)
             && !chosen.contains(&heard.id())
         {
             // Perhaps this node reaches nobody else.
@@ -79,11 +79,11 @@ impl Relays {
             wanted = wanted.saturating_sub(1);
         }
         let mut next: Vec<&Entry> = Vec::new();
-        for relay in cx.members.after(last_asked) {
-            if next.len() == wanted * CHOICE {
+        for relay in cx.members.after(last_relay) {
+            if next.len() == wanted * CANDIDATES_PER_RELAY {
                 break;
             }
-            if can_ask(relay, target) && !chosen.contains(&relay.id()) {
+            if can_relay(relay, target) && !chosen.contains(&relay.id()) {
                 next.push(relay);
             }
         }
@@ -97,6 +97,6 @@ impl Relays {
     }
 }
 
-fn can_ask(relay: &Entry, target: &Entry) -> bool {
+fn can_relay(relay: &Entry, target: &Entry) -> bool {
     relay.is_alive() && relay.id() != target.id()
 }

@@ -1,4 +1,4 @@
-//! How long an answer takes, from what was measured (RFC 6298).
+//! Round-trip time estimates, and the retransmission timeout (RFC 6298).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,10 +7,10 @@ use crate::Session;
 use crate::types::{Id, Index};
 
 /// No retransmission comes sooner than this: schedulers are not more exact.
-const SHORTEST: Duration = Duration::from_millis(30);
+const MIN_RETRANSMISSION_TIMEOUT: Duration = Duration::from_millis(30);
 
-/// The longest wait between two questions to a member that is not suspected yet, after the first wait.
-pub(super) const MAX_WAIT: Duration = Duration::from_millis(125);
+/// The longest wait between two probes to a member that is not suspected yet, after the first wait.
+pub(super) const MAX_RETRANSMISSION_BACKOFF: Duration = Duration::from_millis(125);
 
 /// The smoothed round trip to the members that were probed, and how much it varies.
 #[derive(Clone, Copy, Debug)]
@@ -42,17 +42,17 @@ impl RoundTrips {
     /// the mean.
     pub(crate) fn timeout(&self) -> Duration {
         let Some(smoothed) = self.smoothed else { return self.longest / 4 };
-        (smoothed + self.variation * 4).max(SHORTEST).min(self.longest)
+        (smoothed + self.variation * 4).max(MIN_RETRANSMISSION_TIMEOUT).min(self.longest)
     }
 
-    /// Returns how long to wait for an answer after so many questions: each time twice as long, up to [`MAX_WAIT`].
-    pub(crate) fn wait_after(&self, questions: u32) -> Duration {
+    /// Returns how long to wait for an answer after so many probes: each time twice as long, up to [`MAX_RETRANSMISSION_BACKOFF`].
+    pub(crate) fn wait_after(&self, pings_sent: u32) -> Duration {
         let first = self.timeout();
-        if questions < 2 {
+        if pings_sent < 2 {
             return first;
         }
-        let doubled = first * 2_u32.pow(questions.min(5) - 1);
-        doubled.min(MAX_WAIT)
+        let doubled = first * 2_u32.pow(pings_sent.min(5) - 1);
+        doubled.min(MAX_RETRANSMISSION_BACKOFF)
     }
 }
 
@@ -64,13 +64,13 @@ fn smooth(known: Duration, sample: Duration) -> Duration {
 
 /// The round trip to each member that was measured, smoothed as [`RoundTrips`] are.
 #[derive(Debug, Default)]
-pub(crate) struct PerMember {
+pub(crate) struct MemberRoundTrips {
     measured: BTreeMap<Index, (Session, Duration)>,
     /// The last measured member, until it is taken.
     last: Option<Id>,
 }
 
-impl PerMember {
+impl MemberRoundTrips {
     pub(crate) fn measured(&mut self, member: &Id, sample: Duration) {
         let smoothed = self.of(member).map_or(sample, |known| smooth(known, sample));
         self.measured.insert(member.index, (member.session, smoothed));
@@ -103,7 +103,7 @@ mod tests {
 
     #[test]
     fn round_trips_are_kept_per_session() {
-        let mut members = PerMember::default();
+        let mut members = MemberRoundTrips::default();
         let id =
             |place, session| Id { session: Session::from_u64(session), index: Index::first(place) };
         for place in 1..2_000 {
@@ -127,7 +127,7 @@ mod tests {
         for _ in 0..50 {
             round_trips.measured(ms(1));
         }
-        assert_eq!(round_trips.timeout(), SHORTEST);
+        assert_eq!(round_trips.timeout(), MIN_RETRANSMISSION_TIMEOUT);
         for _ in 0..50 {
             round_trips.measured(ms(100));
         }

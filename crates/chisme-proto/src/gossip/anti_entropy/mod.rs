@@ -11,50 +11,50 @@ use std::time::Duration;
 use rand::RngExt;
 
 use crate::context::{Action, Context, MtuSignal, Spread, Timer};
-use crate::limit::{Budget, Rate, TokenBucket};
+use crate::limit::{Rate, RateLimiter, TokenBucket};
 use crate::membership::{Entry, Peer, StatusChange};
-use crate::types::{Fineness, Id, Index, NameHash};
+use crate::types::{BucketBits, Id, Index, NameHash};
 use crate::wire::{Body, SyncBody, SyncPage};
 use crate::{Instant, Usage};
 use pages::{MAX_POSTPONED, PageRequest, Postponed};
 
 /// How long a node waits between two rounds while they bring something; it doubles while they do not.
-const FIRST_ROUND: Duration = Duration::from_millis(200);
-const LAST_ROUND: Duration = Duration::from_secs(30);
+const MIN_ROUND_INTERVAL: Duration = Duration::from_millis(200);
+const MAX_ROUND_INTERVAL: Duration = Duration::from_secs(30);
 
 /// How long this node ignores different digests after a change: updates are on their
 /// way. Each comparison that finds nothing doubles this time.
-const SETTLED: Duration = Duration::from_secs(1);
+const SETTLE_TIME: Duration = Duration::from_secs(1);
 
-/// The wait after [`QUICK_ROUNDS`]. Unless churn slows this node down, a change of the view cuts longer waits short.
-const LONG_ROUND: Duration = Duration::from_secs(1);
+/// The wait after [`MAX_QUICK_ROUNDS`]. Unless churn slows this node down, a change of the view cuts longer waits short.
+const BUSY_ROUND_INTERVAL: Duration = Duration::from_secs(1);
 
 /// While churn slows this node down, the wait doubles, up to this time for each member. Many updates are on their way then, and each
 /// of them makes a bucket differ.
-const CHURN_ROUND_PER_MEMBER: Duration = Duration::from_millis(4);
+const CHURN_INTERVAL_PER_MEMBER: Duration = Duration::from_millis(4);
 
 /// After this number of rounds in a row with a change, many members come or go, and gossip reports
 /// them. Then the node waits longer between two rounds.
-const QUICK_ROUNDS: u32 = 5;
+const MAX_QUICK_ROUNDS: u32 = 5;
 
 /// Comparisons begun because a digest differs.
-const COMPARISONS: Rate = Rate { per_second: 20, burst: 20 };
+const EXCHANGE_RATE: Rate = Rate { per_second: 20, burst: 20 };
 
 /// Pages sent: to one address, and in all.
-const PAGES_TO_ONE: Rate = Rate { per_second: 200, burst: 100 };
-const PAGES: Rate = Rate { per_second: 1_000, burst: 500 };
+const PAGE_RATE_PER_ADDRESS: Rate = Rate { per_second: 200, burst: 100 };
+const PAGE_RATE: Rate = Rate { per_second: 1_000, burst: 500 };
 const MAX_PAGE_SOURCES: usize = 1_024;
 
 /// Changes learnt from pages that are spread as updates. A few may be new to others. A whole table is new to
 /// this node only.
-const SPREAD: Rate = Rate { per_second: 16, burst: 16 };
+const REBROADCAST_RATE: Rate = Rate { per_second: 16, burst: 16 };
 
 /// If a page has more changes than this within so small a part of all name hashes, this node is getting a large table.
-const FEW_CHANGES: usize = 16;
-const SMALL_PART: u128 = u128::MAX / 4;
+const BULK_CHANGES_THRESHOLD: usize = 16;
+const BULK_RANGE_THRESHOLD: u128 = u128::MAX / 4;
 
 #[derive(Debug)]
-pub(crate) struct Sync {
+pub(crate) struct AntiEntropy {
     wait: Duration,
     /// Whether the view changed since the last round.
     changed: bool,
@@ -68,7 +68,7 @@ pub(crate) struct Sync {
     pause_ends: Instant,
     pause: Duration,
     comparisons: TokenBucket,
-    pages: Budget,
+    pages: RateLimiter,
     /// Members that wait for further pages.
     postponed: BTreeMap<Index, Postponed>,
     /// Limits the changes of pages that are spread as updates.
@@ -77,20 +77,20 @@ pub(crate) struct Sync {
     last_page: Option<(Index, NameHash)>,
 }
 
-impl Sync {
+impl AntiEntropy {
     pub(crate) fn new(now: Instant) -> Self {
         Self {
-            wait: FIRST_ROUND,
+            wait: MIN_ROUND_INTERVAL,
             changed: false,
             changed_rounds: 0,
             differed: false,
             changed_at: now,
             pause_ends: now,
-            pause: SETTLED,
-            comparisons: TokenBucket::new(COMPARISONS, now),
-            pages: Budget::new(PAGES_TO_ONE, MAX_PAGE_SOURCES, PAGES, now),
+            pause: SETTLE_TIME,
+            comparisons: TokenBucket::new(EXCHANGE_RATE, now),
+            pages: RateLimiter::new(PAGE_RATE_PER_ADDRESS, MAX_PAGE_SOURCES, PAGE_RATE, now),
             postponed: BTreeMap::new(),
-            spread: TokenBucket::new(SPREAD, now),
+            spread: TokenBucket::new(REBROADCAST_RATE, now),
             last_page: None,
         }
     }
@@ -113,26 +113,26 @@ impl Sync {
     pub(crate) fn view_changed(&mut self, cx: &mut Context<'_>) {
         self.changed = true;
         self.note_change(cx.now);
-        let is_at_rest = self.wait > LONG_ROUND && !cx.members.churn.slows_down(cx.now);
+        let is_at_rest = self.wait > BUSY_ROUND_INTERVAL && !cx.members.churn.slows_down(cx.now);
         if is_at_rest || cx.members.up() == 1 {
-            self.wait = FIRST_ROUND;
-            let wait = FIRST_ROUND * cx.rng.random_range(50..=250) / 100;
-            cx.timers.set(Timer::Sync, cx.now + wait);
+            self.wait = MIN_ROUND_INTERVAL;
+            let wait = MIN_ROUND_INTERVAL * cx.rng.random_range(50..=250) / 100;
+            cx.timers.set(Timer::AntiEntropy, cx.now + wait);
         }
     }
 
     /// A member or a record has changed, and the change is on its way to all members.
     pub(crate) const fn note_change(&mut self, now: Instant) {
         self.changed_at = now;
-        self.pause = SETTLED;
+        self.pause = SETTLE_TIME;
     }
 
     /// The embedder gave the same members to all nodes, so a comparison can wait.
-    pub(crate) fn compare_at_leisure(&mut self, cx: &mut Context<'_>) {
-        self.wait = LAST_ROUND;
+    pub(crate) fn postpone_round(&mut self, cx: &mut Context<'_>) {
+        self.wait = MAX_ROUND_INTERVAL;
         self.changed = false;
-        let wait = LAST_ROUND * cx.rng.random_range(1..=100) / 100;
-        cx.timers.set(Timer::Sync, cx.now + wait);
+        let wait = MAX_ROUND_INTERVAL * cx.rng.random_range(1..=100) / 100;
+        cx.timers.set(Timer::AntiEntropy, cx.now + wait);
     }
 
     /// Compares with one random member.
@@ -142,11 +142,11 @@ impl Sync {
         self.changed_rounds = if changed { self.changed_rounds + 1 } else { 0 };
         self.wait = match self.changed_rounds {
             _ if cx.members.churn.slows_down(cx.now) => {
-                (self.wait * 2).clamp(LONG_ROUND, longest_in_churn(cx))
+                (self.wait * 2).clamp(BUSY_ROUND_INTERVAL, longest_in_churn(cx))
             }
-            0 => (self.wait * 2).min(LAST_ROUND),
-            1..=QUICK_ROUNDS => FIRST_ROUND,
-            _ => LONG_ROUND,
+            0 => (self.wait * 2).min(MAX_ROUND_INTERVAL),
+            1..=MAX_QUICK_ROUNDS => MIN_ROUND_INTERVAL,
+            _ => BUSY_ROUND_INTERVAL,
         };
         // The first member that comes up sets the timer again.
         let Some(to) = cx.members.random_reached(cx.rng).map(Entry::id) else { return };
@@ -155,33 +155,33 @@ impl Sync {
         if differed {
             self.compare(to, cx);
         } else {
-            let digest = cx.digest_with_me().to_u64();
+            let digest = cx.cluster_digest().to_u64();
             cx.send_to(to, Body::Sync(SyncBody::Digest(digest)));
         }
         let at = cx.now + cx.jittered(self.wait);
-        cx.timers.set(Timer::Sync, at);
+        cx.timers.set(Timer::AntiEntropy, at);
     }
 
     /// Compares the digest of a Ping with that of this node, and starts a comparison if they differ.
-    pub(crate) fn take_digest(&mut self, peer: &Peer, digest: u64, cx: &mut Context<'_>) {
-        if cx.now.saturating_since(self.changed_at) < SETTLED || cx.now < self.pause_ends {
+    pub(crate) fn handle_digest(&mut self, peer: &Peer, digest: u64, cx: &mut Context<'_>) {
+        if cx.now.saturating_since(self.changed_at) < SETTLE_TIME || cx.now < self.pause_ends {
             return;
         }
-        if digest == cx.digest_with_me().to_u64() {
+        if digest == cx.cluster_digest().to_u64() {
             return;
         }
         let Some(entry) = cx.sender(peer) else { return };
         if self.may_compare(cx) {
             cx.act(Action::Mtu(MtuSignal::PageRequested));
             self.pause_ends = cx.now + cx.jittered(self.pause);
-            self.pause = (self.pause * 2).min(LAST_ROUND);
+            self.pause = (self.pause * 2).min(MAX_ROUND_INTERVAL);
             self.compare(entry.id(), cx);
         }
     }
 
     /// Answers a member that compares. `Node` has applied the rows of a page before. `differed` says whether they
     /// have changed what this node knows.
-    pub(crate) fn take(
+    pub(crate) fn handle_body(
         &mut self,
         body: SyncBody,
         from: Id,
@@ -191,28 +191,28 @@ impl Sync {
     ) {
         match body {
             SyncBody::Digest(digest) => {
-                if digest != cx.digest_with_me().to_u64() && self.may_compare(cx) {
+                if digest != cx.cluster_digest().to_u64() && self.may_compare(cx) {
                     cx.act(Action::Mtu(MtuSignal::PageRequested));
                     self.compare(from, cx);
                 }
             }
             SyncBody::Buckets(theirs, longest) => {
-                let buckets = cx.digests_with_me().differences(&theirs);
+                let buckets = cx.bucket_digests().differences(&theirs);
                 if !buckets.is_empty() {
-                    let asked = PageRequest { to: from, addr: peer.from, buckets, longest };
-                    self.serve_pages(asked, None, cx);
+                    let request = PageRequest { to: from, addr: peer.from, buckets, longest };
+                    self.serve_pages(request, None, cx);
                 }
             }
             SyncBody::Page(page) => self.answer_page(&page, from, peer.from, differed, cx),
             SyncBody::Next { buckets, above, longest } => {
-                let asked = PageRequest { to: from, addr: peer.from, buckets, longest };
-                self.serve_pages(asked, Some(above), cx);
+                let request = PageRequest { to: from, addr: peer.from, buckets, longest };
+                self.serve_pages(request, Some(above), cx);
             }
         }
     }
 
     /// Decides whether this node spreads a change that it has learnt from a page with so many changes. If so, the change counts
-    /// towards [`SPREAD`].
+    /// towards [`REBROADCAST_RATE`].
     pub(crate) fn spread_of_row(
         &mut self,
         page: &SyncPage,
@@ -220,7 +220,7 @@ impl Sync {
         now: Instant,
     ) -> Spread {
         let part = page.up_to.distance_from(page.above.unwrap_or_default());
-        if page.complete && changes > FEW_CHANGES && part < SMALL_PART {
+        if page.complete && changes > BULK_CHANGES_THRESHOLD && part < BULK_RANGE_THRESHOLD {
             // This node does not know its real neighbours yet, and they know these members.
             return Spread::No;
         }
@@ -245,9 +245,9 @@ impl Sync {
     /// Asks a member for all that it knows and this node does not.
     pub(crate) fn compare(&mut self, to: Id, cx: &mut Context<'_>) {
         cx.counters.sync_comparisons += 1;
-        let longest = u16::try_from(cx.me.longest).unwrap_or(u16::MAX);
-        let fineness = Fineness::for_members(cx.members.up());
-        let digests = cx.digests_with_me().shortened(fineness, cx.rng.random());
+        let longest = u16::try_from(cx.local.mtu).unwrap_or(u16::MAX);
+        let bucket_bits = BucketBits::for_members(cx.members.up());
+        let digests = cx.bucket_digests().shortened(bucket_bits, cx.rng.random());
         cx.send_to(to, Body::Sync(SyncBody::Buckets(Box::new(digests), longest)));
     }
 }
@@ -255,5 +255,5 @@ impl Sync {
 /// Returns the longest wait between two rounds while churn slows this node down.
 fn longest_in_churn(cx: &Context<'_>) -> Duration {
     let members = u32::try_from(cx.members.up()).unwrap_or(u32::MAX);
-    (CHURN_ROUND_PER_MEMBER * members).clamp(LONG_ROUND, LAST_ROUND)
+    (CHURN_INTERVAL_PER_MEMBER * members).clamp(BUSY_ROUND_INTERVAL, MAX_ROUND_INTERVAL)
 }

@@ -7,26 +7,26 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::{PAGES_TO_ONE, Sync};
+use super::{AntiEntropy, PAGE_RATE_PER_ADDRESS};
 use crate::MemberState;
 use crate::context::{Action, Context, MtuSignal, Timer};
 use crate::membership::Entry;
 use crate::types::{BucketSet, Id, Index, NameHash, Status};
 use crate::wire::envelope::MAX_BODY;
-use crate::wire::{Body, SHORTEST_UPDATE, SyncBody, SyncPage, SyncRow, encoded_len};
+use crate::wire::{Body, MIN_UPDATE_LEN, SyncBody, SyncPage, SyncRow, encoded_len};
 
 /// No member can ask for shorter datagrams than that.
-const SHORTEST_PAGE: usize = 750;
+const MIN_PAGE_LEN: usize = 750;
 
 /// How many pages are sent before the receiver has to ask for more.
-const WINDOW: usize = 16;
+const PAGE_WINDOW: usize = 16;
 
 /// The limit of members in a page.
-const MOST_ROWS: usize = MAX_BODY / SHORTEST_UPDATE;
+const MAX_PAGE_ROWS: usize = MAX_BODY / MIN_UPDATE_LEN;
 
 /// The maximum length of a page without its buckets and rows: its kind, `above`, `up_to`, two flags and the number of rows, with
 /// a little to spare.
-const HEAD_BYTES: usize = 1 + 17 + 16 + 3 + 2 + 3;
+const PAGE_HEADER_LEN: usize = 1 + 17 + 16 + 3 + 2 + 3;
 
 /// What a member asks for.
 #[derive(Clone, Copy, Debug)]
@@ -41,7 +41,7 @@ pub(super) struct PageRequest {
 /// A request for further pages that has to wait.
 #[derive(Debug)]
 pub(super) struct Postponed {
-    asked: PageRequest,
+    request: PageRequest,
     above: NameHash,
 }
 
@@ -49,30 +49,30 @@ pub(super) struct Postponed {
 pub(super) const MAX_POSTPONED: usize = 64;
 
 /// In this time the limit of one address grows by a window.
-const SERVED_AGAIN: Duration =
-    Duration::from_millis(1_000 * WINDOW as u64 / PAGES_TO_ONE.per_second as u64);
+const PAGE_RESUME_DELAY: Duration =
+    Duration::from_millis(1_000 * PAGE_WINDOW as u64 / PAGE_RATE_PER_ADDRESS.per_second as u64);
 
-impl Sync {
+impl AntiEntropy {
     /// Sends the members of `buckets` above a name hash, within the limits. If the peer has reached
     /// its limit in the middle of an exchange, it gets the rest later.
     pub(super) fn serve_pages(
         &mut self,
-        asked: PageRequest,
+        request: PageRequest,
         mut above: Option<NameHash>,
         cx: &mut Context<'_>,
     ) {
-        let PageRequest { to, addr, buckets, longest } = asked;
-        let longest = usize::from(longest).clamp(SHORTEST_PAGE, cx.me.longest);
+        let PageRequest { to, addr, buckets, longest } = request;
+        let longest = usize::from(longest).clamp(MIN_PAGE_LEN, cx.local.mtu);
         // Before any work is done for it.
         if !self.pages.allow(addr, cx.now) {
             cx.counters.sync_limited += 1;
             if let Some(above) = above {
-                self.postpone(Postponed { asked, above }, cx);
+                self.postpone(Postponed { request, above }, cx);
             }
             return;
         }
-        for n in 1..=WINDOW {
-            let mut rows = rows(buckets, above, NameHash::MAX, MOST_ROWS + 1, cx, |_| true);
+        for n in 1..=PAGE_WINDOW {
+            let mut rows = rows(buckets, above, NameHash::MAX, MAX_PAGE_ROWS + 1, cx, |_| true);
             let fit = how_many_fit(&rows, &buckets, longest, cx);
             let is_last = fit == rows.len();
             rows.truncate(fit);
@@ -80,7 +80,7 @@ impl Sync {
                 Some(row) if !is_last => row.update.hash(),
                 _ => NameHash::MAX,
             };
-            let sends_another = n < WINDOW && !is_last && self.pages.allow(addr, cx.now);
+            let sends_another = n < PAGE_WINDOW && !is_last && self.pages.allow(addr, cx.now);
             let page = SyncPage {
                 buckets,
                 above,
@@ -98,18 +98,18 @@ impl Sync {
     }
 
     fn postpone(&mut self, postponed: Postponed, cx: &mut Context<'_>) {
-        let index = postponed.asked.to.index;
+        let index = postponed.request.to.index;
         if self.postponed.len() < MAX_POSTPONED && !self.postponed.contains_key(&index) {
             self.postponed.insert(index, postponed);
-            cx.timers.set(Timer::Pages(index), cx.now + SERVED_AGAIN);
+            cx.timers.set(Timer::Pages(index), cx.now + PAGE_RESUME_DELAY);
         }
     }
 
     /// Sends further pages to a member that had to wait.
     pub(crate) fn pages_due(&mut self, index: Index, cx: &mut Context<'_>) {
-        let Some(Postponed { asked, above }) = self.postponed.remove(&index) else { return };
-        if cx.members.exactly(&asked.to).is_some_and(Entry::is_up) {
-            self.serve_pages(asked, Some(above), cx);
+        let Some(Postponed { request, above }) = self.postponed.remove(&index) else { return };
+        if cx.members.exactly(&request.to).is_some_and(Entry::is_up) {
+            self.serve_pages(request, Some(above), cx);
         }
     }
 
@@ -138,7 +138,7 @@ impl Sync {
             }
         }
         if page.waits_for_request {
-            let longest = u16::try_from(cx.me.longest).unwrap_or(u16::MAX);
+            let longest = u16::try_from(cx.local.mtu).unwrap_or(u16::MAX);
             let next = SyncBody::Next { buckets: page.buckets, above: page.up_to, longest };
             cx.send_to(from, Body::Sync(next));
         }
@@ -157,7 +157,7 @@ impl Sync {
 /// Returns the members that are up on a page and down here. The writer of the page asks them, so they hear that they are down
 /// here, and refute it. If this node may have been cut off, it asks them itself.
 fn contested(page: &SyncPage, cx: &mut Context<'_>) -> Vec<SyncRow> {
-    let was_cut_off = cx.me.hearing.is_catching_up(&cx.config.detector, cx.now);
+    let was_cut_off = cx.local.health.is_catching_up(&cx.config.detector, cx.now);
     let mut downs = Vec::new();
     for SyncRow { update, .. } in &page.rows {
         let Some(entry) = cx.members.find(update.hash()) else { continue };
@@ -168,7 +168,7 @@ fn contested(page: &SyncPage, cx: &mut Context<'_>) -> Vec<SyncRow> {
             continue;
         }
         if was_cut_off {
-            cx.act(Action::TellDown(entry.id()));
+            cx.act(Action::NotifyDown(entry.id()));
         } else {
             downs.extend(row(entry, entry.status));
         }
@@ -176,12 +176,12 @@ fn contested(page: &SyncPage, cx: &mut Context<'_>) -> Vec<SyncRow> {
     downs
 }
 
-/// Sends rows in pages that are not complete, at most [`WINDOW`] of them. Together they count as one page towards the limits.
+/// Sends rows in pages that are not complete, at most [`PAGE_WINDOW`] of them. Together they count as one page towards the limits.
 fn send_rows(to: Id, rows: &[SyncRow], cx: &mut Context<'_>) {
     let mut left = rows;
-    for _ in 0..WINDOW {
+    for _ in 0..PAGE_WINDOW {
         let (on_page, rest) =
-            left.split_at(how_many_fit(left, &BucketSet::default(), cx.me.longest, cx));
+            left.split_at(how_many_fit(left, &BucketSet::default(), cx.local.mtu, cx));
         if on_page.is_empty() {
             return;
         }
@@ -198,7 +198,7 @@ fn send_page(to: Id, page: SyncPage, cx: &mut Context<'_>) {
 
 /// Returns how many rows fit a datagram of this length. It is at least one: names can be long.
 fn how_many_fit(rows: &[SyncRow], buckets: &BucketSet, longest: usize, cx: &Context<'_>) -> usize {
-    let mut room = cx.me.room_in(longest) - HEAD_BYTES - encoded_len(buckets);
+    let mut room = cx.local.room_in(longest) - PAGE_HEADER_LEN - encoded_len(buckets);
     let mut count = 0;
     for row in rows {
         let len = encoded_len(row);
@@ -234,7 +234,7 @@ fn rows(
     if let Some(own) = own_row(buckets, above, up_to, cx)
         && is_wanted(&own)
     {
-        let place = rows.partition_point(|row| row.update.hash() < cx.me.hash);
+        let place = rows.partition_point(|row| row.update.hash() < cx.local.hash);
         rows.insert(place, own);
         rows.truncate(most);
     }
@@ -248,15 +248,15 @@ fn own_row(
     up_to: NameHash,
     cx: &Context<'_>,
 ) -> Option<SyncRow> {
-    let hash = cx.me.hash;
+    let hash = cx.local.hash;
     if !buckets.contains(hash.high()) || Some(hash) <= above || hash > up_to {
         return None;
     }
-    if !cx.me.endpoints.are_usable() {
+    if !cx.local.endpoints.are_usable() {
         return None;
     }
-    let update = cx.me.update();
-    Some(SyncRow { update, version: cx.me.record_version, len: cx.me.record_len })
+    let update = cx.local.update();
+    Some(SyncRow { update, version: cx.local.record_version, len: cx.local.record_len })
 }
 
 /// Returns the members in the range of a page that its writer lacks, or has older records of.
@@ -265,11 +265,11 @@ fn lacking(page: &SyncPage, cx: &Context<'_>) -> Vec<SyncRow> {
     for row in &page.rows {
         theirs.insert(row.update.hash(), row);
     }
-    rows(page.buckets, page.above, page.up_to, WINDOW * MOST_ROWS, cx, |ours| {
-        match theirs.get(&ours.update.hash()) {
-            Some(theirs) => is_newer(ours, theirs),
-            None => true,
-        }
+    rows(page.buckets, page.above, page.up_to, PAGE_WINDOW * MAX_PAGE_ROWS, cx, |ours| match theirs
+        .get(&ours.update.hash())
+    {
+        Some(theirs) => is_newer(ours, theirs),
+        None => true,
     })
 }
 

@@ -48,9 +48,9 @@ pub(crate) struct SyncRow {
 
 impl SyncBody {
     /// Returns whether every row is one that a member can have.
-    pub(super) fn is_sound(&self) -> bool {
+    pub(super) fn is_valid(&self) -> bool {
         let Self::Page(page) = self else { return true };
         let mut rows = page.rows.iter();
-        rows.all(|row| row.update.is_sound() && usize::from(row.len) <= MAX_RECORD_BYTES)
+        rows.all(|row| row.update.is_valid() && usize::from(row.len) <= MAX_RECORD_BYTES)
     }
 }

@@ -8,7 +8,7 @@ use crate::{MAX_LATEST_MESSAGE_BYTES, MAX_TOPIC_BYTES, Message, MessageKind, Nod
 /// The longest part of a message, in bytes of topic and data together. It fits one datagram of any member, whatever its name.
 pub(crate) const MAX_PART_BYTES: usize = 800;
 /// A sender uses lower numbers and versions only. So no sum of two of them overflows.
-pub(crate) const MAX_NUMBER: u64 = 1 << 62;
+pub(crate) const MAX_MESSAGE_NUMBER: u64 = 1 << 62;
 
 /// A sender in one of its sessions. It numbers its messages from 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, BorrowDecode)]
@@ -21,7 +21,7 @@ pub(crate) struct Origin {
 /// A message as it travels, or a part of one that is too long for a datagram.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
-pub(crate) struct Sent {
+pub(crate) struct MessagePart {
     pub(crate) origin: Origin,
     /// Each part has a number of its own. The message has that of its first part.
     pub(crate) number: u64,
@@ -33,7 +33,7 @@ pub(crate) struct Sent {
     pub(crate) data: Box<[u8]>,
 }
 
-impl Sent {
+impl MessagePart {
     /// Returns the length of topic and data.
     pub(crate) fn len(&self) -> usize {
         self.topic.len() + self.data.len()
@@ -44,12 +44,12 @@ impl Sent {
         self.number + u64::from(self.parts_after)
     }
 
-    fn is_sound(&self) -> bool {
+    fn is_valid(&self) -> bool {
         let has_other_parts = self.parts_before > 0 || self.parts_after > 0;
         if self.version > 0 && has_other_parts {
             return false;
         }
-        if self.number == 0 || self.number.max(self.version) >= MAX_NUMBER {
+        if self.number == 0 || self.number.max(self.version) >= MAX_MESSAGE_NUMBER {
             return false;
         }
         let has_topic = (1..=MAX_TOPIC_BYTES).contains(&self.topic.len());
@@ -92,8 +92,8 @@ pub(crate) struct StreamRow {
 }
 
 impl StreamRow {
-    fn is_sound(&self) -> bool {
-        (1..MAX_NUMBER).contains(&self.last) && self.first <= self.last + 1
+    fn is_valid(&self) -> bool {
+        (1..MAX_MESSAGE_NUMBER).contains(&self.last) && self.first <= self.last + 1
     }
 }
 
@@ -117,13 +117,13 @@ pub(crate) struct StreamPage {
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) struct LatestRow {
     pub(crate) from: NodeName,
-    pub(crate) sent: Sent,
+    pub(crate) sent: MessagePart,
 }
 
 impl LatestRow {
-    fn is_sound(&self) -> bool {
+    fn is_valid(&self) -> bool {
         let is_from_sender = self.sent.origin.hash == NameHash::of(&self.from);
-        is_from_sender && self.sent.version > 0 && self.sent.is_sound()
+        is_from_sender && self.sent.version > 0 && self.sent.is_valid()
     }
 }
 
@@ -132,9 +132,9 @@ impl LatestRow {
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) enum MessageBody {
     /// New messages, which the receiver forwards.
-    New(Vec<Sent>),
+    New(Vec<MessagePart>),
     /// Messages for which the receiver has asked.
-    Repeated(Vec<Sent>),
+    Repeated(Vec<MessagePart>),
     /// "I have these messages of yours."
     Ack(Vec<u64>),
     /// Asks for messages.
@@ -146,19 +146,19 @@ pub(crate) enum MessageBody {
         age: Option<u32>,
     },
     /// Asks for all latest messages.
-    AskLatest,
+    RequestLatest,
     Latest(Vec<LatestRow>),
 }
 
 impl MessageBody {
     /// Returns whether all numbers and lengths are such as a member can send.
-    pub(crate) fn is_sound(&self) -> bool {
+    pub(crate) fn is_valid(&self) -> bool {
         match self {
-            Self::New(all) | Self::Repeated(all) => all.iter().all(Sent::is_sound),
+            Self::New(all) | Self::Repeated(all) => all.iter().all(MessagePart::is_valid),
             Self::Missing(ranges) => ranges.iter().all(|range| range.first <= range.last),
-            Self::Streams(page) => page.rows.iter().all(StreamRow::is_sound),
-            Self::Latest(rows) => rows.iter().all(LatestRow::is_sound),
-            Self::Ack(_) | Self::Compare { .. } | Self::AskLatest => true,
+            Self::Streams(page) => page.rows.iter().all(StreamRow::is_valid),
+            Self::Latest(rows) => rows.iter().all(LatestRow::is_valid),
+            Self::Ack(_) | Self::Compare { .. } | Self::RequestLatest => true,
         }
     }
 }

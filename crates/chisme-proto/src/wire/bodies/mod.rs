@@ -155,12 +155,12 @@ impl<'a> Body<'a> {
             Kind::Record => Self::Record(decode_all(payload)?),
             Kind::Sync => Self::Sync(decode_all(payload)?),
         };
-        let is_sound = match &body {
-            Self::Message(body) => body.is_sound(),
-            Self::Record(body) => body.is_sound(),
-            Self::Sync(body) => body.is_sound(),
+        let is_valid = match &body {
+            Self::Message(body) => body.is_valid(),
+            Self::Record(body) => body.is_valid(),
+            Self::Sync(body) => body.is_valid(),
             _ => true,
         };
-        if is_sound { Ok(body) } else { Err(Malformed) }
+        if is_valid { Ok(body) } else { Err(Malformed) }
     }
 }

@@ -61,7 +61,7 @@ pub(crate) struct RecordPart {
 
 impl RecordPart {
     /// Returns whether a record of this length has such a fragment.
-    fn is_sound(&self) -> bool {
+    fn is_valid(&self) -> bool {
         usize::from(self.row.len) <= MAX_RECORD_BYTES && self.index < fragments(self.row.len)
     }
 }
@@ -69,7 +69,7 @@ impl RecordPart {
 /// "Send me these fragments": one bit for each, the lowest for the first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
-pub(crate) struct RecordQuestion {
+pub(crate) struct RecordRequest {
     pub(crate) key: RecordKey,
     pub(crate) missing: u32,
 }
@@ -81,12 +81,12 @@ pub(crate) struct RecordBody {
     /// New records that do not fit a datagram.
     pub(crate) offers: Vec<RecordRow>,
     pub(crate) parts: Vec<RecordPart>,
-    pub(crate) questions: Vec<RecordQuestion>,
+    pub(crate) requests: Vec<RecordRequest>,
 }
 
 impl RecordBody {
-    pub(crate) fn is_sound(&self) -> bool {
+    pub(crate) fn is_valid(&self) -> bool {
         self.offers.iter().all(|row| usize::from(row.len) <= MAX_RECORD_BYTES)
-            && self.parts.iter().all(RecordPart::is_sound)
+            && self.parts.iter().all(RecordPart::is_valid)
     }
 }

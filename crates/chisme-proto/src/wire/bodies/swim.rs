@@ -30,7 +30,7 @@ impl Update {
         Self { name, endpoints, session, incarnation, state: state_to_wire(status) }
     }
 
-    /// Returns the status that the update tells. `is_sound` has checked its number.
+    /// Returns the status that the update tells. `is_valid` has checked its number.
     pub(crate) const fn status(&self) -> Status {
         match self.state {
             0 => Status::new(MemberState::Alive, self.incarnation),
@@ -47,7 +47,7 @@ impl Update {
     }
 
     /// Whether state and endpoints are such as a member can have.
-    pub(crate) fn is_sound(&self) -> bool {
+    pub(crate) fn is_valid(&self) -> bool {
         self.state <= 5 && self.endpoints.are_usable()
     }
 }
@@ -81,7 +81,7 @@ numbered! {
     }
 }
 
-/// A message with its fields, in the order of [`SwimMessage`]. A member in it is the target of the question, or
+/// A message with its fields, in the order of [`SwimMessage`]. A member in it is the target of the probe, or
 /// the node that asks it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 #[bincode(
@@ -128,7 +128,7 @@ impl<Member> Message<Member> {
 }
 
 /// The bytes of the shortest update: `a@b` at an IPv4 address, with varints of one byte.
-pub(crate) const SHORTEST_UPDATE: usize = 21;
+pub(crate) const MIN_UPDATE_LEN: usize = 21;
 
 /// A packet that came in.
 #[derive(Debug)]
@@ -144,10 +144,10 @@ impl Packet {
         let mut updates = Vec::new();
         if !bytes.is_empty() {
             let count = bytes.try_get_u16().map_err(|_| Malformed)?;
-            updates.reserve(usize::from(count).min(bytes.len() / SHORTEST_UPDATE));
+            updates.reserve(usize::from(count).min(bytes.len() / MIN_UPDATE_LEN));
             for _ in 0..count {
                 let update: Update = take(&mut bytes)?;
-                if !update.is_sound() {
+                if !update.is_valid() {
                     return Err(Malformed);
                 }
                 updates.push(update);

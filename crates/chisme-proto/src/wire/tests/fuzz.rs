@@ -13,10 +13,10 @@ use crate::types::NameHash;
 use crate::wire::codec::Encode;
 use crate::wire::envelope::{HEADER_LEN, MAX_BODY};
 use crate::wire::{
-    Body, Challenge, EchoReply, Hello, HelloAck, Introduction, KeyOrder, KeysBody, Kind, Message,
-    MessageBody, Nonce, Notice, Origin, Packet, Proof, RecordBody, RecordKey, RecordPart,
-    RecordQuestion, RecordRow, RefusalBody, SHORTEST_UPDATE, Sender, Sent, Stamp, StreamPage,
-    StreamRow, Token, Update, Welcome, decode_all, encode, pad_to, parse,
+    Body, Challenge, EchoReply, Hello, HelloAck, Introduction, KeyOrder, KeysBody, Kind,
+    MIN_UPDATE_LEN, Message, MessageBody, MessagePart, Nonce, Notice, Origin, Packet, Proof,
+    RecordBody, RecordKey, RecordPart, RecordRequest, RecordRow, RefusalBody, Sender, Stamp,
+    StreamPage, StreamRow, Token, Update, Welcome, decode_all, encode, pad_to, parse,
 };
 use crate::{
     Endpoints, KeyId, KeyReport, NodeName, RequestId, Session, StretchedCookie, VersionRange,
@@ -82,9 +82,9 @@ fn a_record_body() -> impl Strategy<Value = RecordBody> {
         bytes: bytes.into(),
     });
     let ask =
-        (a_row(), any::<u32>()).prop_map(|(row, missing)| RecordQuestion { key: row.key, missing });
+        (a_row(), any::<u32>()).prop_map(|(row, missing)| RecordRequest { key: row.key, missing });
     (vec(a_row(), 0..4), vec(part, 0..3), vec(ask, 0..4))
-        .prop_map(|(offers, parts, questions)| RecordBody { offers, parts, questions })
+        .prop_map(|(offers, parts, requests)| RecordBody { offers, parts, requests })
 }
 
 /// The parts of all bodies.
@@ -177,15 +177,15 @@ impl Parts {
             Body::Message(MessageBody::New(vec![self.a_message()])),
             Body::Message(MessageBody::Ack(vec![nonce.0, 1])),
             Body::Message(MessageBody::Compare { after: 7, age: Some(number) }),
-            Body::Message(MessageBody::AskLatest),
+            Body::Message(MessageBody::RequestLatest),
             Body::Message(MessageBody::Streams(self.a_page())),
         ]
     }
 }
 
 impl Parts {
-    fn a_message(&self) -> Sent {
-        Sent {
+    fn a_message(&self) -> MessagePart {
+        MessagePart {
             origin: Origin { hash: NameHash::of(&self.sender.name), session: Session::from_u64(7) },
             number: u64::from(self.number) + 1,
             parts_before: 0,
@@ -226,7 +226,7 @@ fn parse_as_each_kind(bytes: &[u8]) {
         assert_eq!((twice.sender, twice.body), (parsed.sender, parsed.body));
     }
     if let Ok(packet) = Packet::parse(bytes) {
-        assert!(packet.updates.len() * SHORTEST_UPDATE <= bytes.len());
+        assert!(packet.updates.len() * MIN_UPDATE_LEN <= bytes.len());
     }
 }
 
@@ -384,7 +384,7 @@ fn packet_length_must_match_its_updates() {
     };
     let mut bytes = vec![6, 0, 2];
     encode(&update, &mut bytes);
-    assert_eq!(bytes.len(), 3 + SHORTEST_UPDATE);
+    assert_eq!(bytes.len(), 3 + MIN_UPDATE_LEN);
     assert!(Packet::parse(&bytes).is_err(), "one is missing");
     encode(&update, &mut bytes);
     let packet = Packet::parse(&bytes).expect("two updates");

@@ -7,7 +7,7 @@ use proptest::sample::Index;
 
 use super::fuzz::a_hash;
 use super::golden::{addr, sender};
-use crate::types::{BucketSet, Digests, Fineness};
+use crate::types::{BucketBits, BucketSet, Digests};
 use crate::wire::{Body, Kind, SyncBody, SyncPage, SyncRow, Update, parse};
 use crate::{Endpoints, NodeName, Session};
 
@@ -29,8 +29,8 @@ fn a_row() -> impl Strategy<Value = SyncRow> {
 }
 
 fn some_buckets() -> impl Strategy<Value = BucketSet> {
-    (0..4_u32, vec(any::<u64>(), 8)).prop_map(|(fineness, words)| {
-        BucketSet::from_words(&words[..1 << fineness]).expect("a possible number of words")
+    (0..4_u32, vec(any::<u64>(), 8)).prop_map(|(bucket_bits, words)| {
+        BucketSet::from_words(&words[..1 << bucket_bits]).expect("a possible number of words")
     })
 }
 
@@ -50,7 +50,7 @@ fn a_page() -> impl Strategy<Value = SyncPage> {
 
 fn a_body() -> impl Strategy<Value = SyncBody> {
     let digests = (0..20_000_usize, any::<(u16, u16)>()).prop_map(|(members, (salt, longest))| {
-        let digests = Digests::default().shortened(Fineness::for_members(members), salt);
+        let digests = Digests::default().shortened(BucketBits::for_members(members), salt);
         SyncBody::Buckets(Box::new(digests), longest)
     });
     let next = (some_buckets(), a_hash(), any::<u16>())
@@ -97,7 +97,7 @@ proptest! {
         {
             // A claimed length beyond the data allocates no memory.
             assert!(page.rows.len() * 21 <= datagram.len());
-            assert!(page.rows.iter().all(|row| row.update.is_sound()));
+            assert!(page.rows.iter().all(|row| row.update.is_valid()));
         }
     }
 }

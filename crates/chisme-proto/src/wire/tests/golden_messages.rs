@@ -4,7 +4,7 @@ use super::golden::{check_body_in, sender};
 use crate::Session;
 use crate::types::NameHash;
 use crate::wire::{
-    Body, LatestRow, MessageBody, MissingRange, Origin, Sent, StreamPage, StreamRow,
+    Body, LatestRow, MessageBody, MessagePart, MissingRange, Origin, StreamPage, StreamRow,
 };
 
 const FIXTURE: &str = include_str!("golden_messages.txt");
@@ -18,9 +18,9 @@ fn origin() -> Origin {
     Origin { hash, session: Session::from_u64(0x5152_5354_5556_5758) }
 }
 
-fn sent(version: u64) -> Sent {
+fn sent(version: u64) -> MessagePart {
     let data = [1, 2, 3].into();
-    Sent {
+    MessagePart {
         origin: origin(),
         number: 300,
         parts_before: 0,
@@ -51,7 +51,7 @@ fn numbers_of_senders() {
 
 #[test]
 fn latest_messages() {
-    check_body("message: ask latest", MessageBody::AskLatest);
+    check_body("message: ask latest", MessageBody::RequestLatest);
     let row = LatestRow { from: sender().name, sent: sent(2) };
     check_body("message: latest", MessageBody::Latest(vec![row]));
 }

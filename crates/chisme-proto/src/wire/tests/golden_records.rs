@@ -3,7 +3,7 @@
 use super::golden::{check, check_body_in, hex, sender};
 use crate::types::NameHash;
 use crate::wire::{
-    Body, Kind, RecordBody, RecordKey, RecordPart, RecordQuestion, RecordRow, Stamp, parse,
+    Body, Kind, RecordBody, RecordKey, RecordPart, RecordRequest, RecordRow, Stamp, parse,
     record_from_bytes, record_to_bytes,
 };
 use crate::{Record, Service, ServiceStatus, Session};
@@ -50,12 +50,12 @@ fn parts() {
 }
 
 #[test]
-fn news_and_asks() {
+fn offers_and_requests() {
     let offers = vec![row(1, 2, 16_000)];
-    let questions = vec![RecordQuestion { key: row(2, 1, 0).key, missing: 0x1f_ffff }];
+    let requests = vec![RecordRequest { key: row(2, 1, 0).key, missing: 0x1f_ffff }];
     check_body(
         "record: offers and questions",
-        RecordBody { offers, questions, ..RecordBody::default() },
+        RecordBody { offers, requests, ..RecordBody::default() },
     );
 }
 

@@ -1,7 +1,7 @@
 //! Golden vectors of Sync bodies, in `golden_sync.txt`.
 
 use super::golden::{addr, check, check_body_in, hex, sender};
-use crate::types::{BucketSet, Digests, Fineness, NameHash};
+use crate::types::{BucketBits, BucketSet, Digests, NameHash};
 use crate::wire::envelope::HEADER_LEN;
 use crate::wire::{
     Body, Kind, SyncBody, SyncPage, SyncRow, Update, attach_digest, attach_revoked, parse,
@@ -54,7 +54,7 @@ fn probe_carries_digest() {
 #[test]
 fn sums_and_next() {
     for (name, members) in [("sync: digests of 64", 1), ("sync: digests of 512", 10_000)] {
-        let digests = one_member().shortened(Fineness::for_members(members), 0x1234);
+        let digests = one_member().shortened(BucketBits::for_members(members), 0x1234);
         check_body(name, SyncBody::Buckets(Box::new(digests), 1_232));
     }
     let above = NameHash::from_bytes([0xab; 16]);
