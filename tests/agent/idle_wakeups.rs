@@ -5,14 +5,13 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::net::UdpSocket;
 use std::time::{Duration, Instant};
 
 use rustix::process::Pid;
 use tempfile::TempDir;
 
 use crate::harness::cli::chisme_json;
-use crate::harness::{Agent, Loopback, Spec, chisme, needs, secs, until};
+use crate::harness::{Agent, Loopback, Net, Spec, chisme, needs, secs, until};
 
 /// The length of one observation. It covers several probe periods.
 const OBSERVATION: Duration = secs(6);
@@ -108,17 +107,18 @@ fn idle_agent_polls_neither_files_nor_addresses() {
     if !rustix::process::getuid().is_root() {
         return needs::say_skipped("only root can count the reads of an agent");
     }
+    // A host of their own: on the real one, containers that start and stop rightly wake the agents.
+    let Some(net) = Net::build(1) else { return };
+    let host = net.host(1);
     // With these settings, the agent follows the addresses of its host. Without seeds, it sends nothing.
-    let guessing = Spec::named("n1").no_seeds().bind("0.0.0.0:0").start_ready();
-    let following = Spec::named("n2").no_seeds().bind("127.0.0.1:0");
+    let guessing = Spec::named("n1").on(host).no_seeds().bind("0.0.0.0:4747").start_ready();
+    let following = Spec::named("n2").on(host).no_seeds().bind("127.0.0.1:0");
     let following = following.args(&["--advertise", "127.0.0.0/8"]).start_ready();
-    let bound =
-        guessing.status()["bound"][0].as_str().expect("an address").replace("0.0.0.0", "127.0.0.1");
-    let sender = UdpSocket::bind("127.0.0.1:0").expect("loopback");
     until("they read nothing, and n2 sleeps", || {
         let before = [reads(&guessing), reads(&following)];
         // A node checks its addresses when it is awake anyway.
-        sender.send_to(&[], &bound).expect("loopback takes it");
+        let sent = host.command("bash").args(["-c", "echo >/dev/udp/127.0.0.1/4747"]).status();
+        assert!(sent.expect("bash starts").success());
         let has_slept = main_thread_sleeps(following.pid());
         let after = [reads(&guessing), reads(&following)];
         println!("slept: {has_slept}; reads: {before:?}, then {after:?}");
