@@ -9,26 +9,26 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
 
-use crate::agent::messages::RecentMessages;
+use crate::agent::event_log::Timeline;
+use crate::agent::message_log::RecentMessages;
 use crate::agent::metrics::Metrics;
-use crate::agent::saved::Store;
-use crate::agent::services::Services;
+use crate::agent::registry::Services;
 use crate::agent::state::AgentState;
-use crate::agent::timeline::Timeline;
-use crate::api::routes::{self, Access, router};
-use crate::api::server::{MAX_CONNECTIONS, serve_connection};
+use crate::agent::store::Store;
 pub use crate::dns::fuzzing::NameServer;
+use crate::http::router::{self, Access, router};
+use crate::http::server::{MAX_CONNECTIONS, serve_connection};
 use crate::listener::{Clients, Source};
 
 /// The OpenAPI description of the HTTP API.
-pub const OPENAPI: &str = routes::OPENAPI;
+pub const OPENAPI: &str = router::OPENAPI;
 
 /// How long the rest of a response is read. Streams of events have no end.
 const BODY_TIMEOUT: Duration = Duration::from_millis(2);
 
 /// Returns all paths of the router, with parameters in braces.
 pub fn paths() -> Vec<String> {
-    routes::paths()
+    router::paths()
 }
 
 /// Where a request arrives.

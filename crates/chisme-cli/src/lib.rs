@@ -10,32 +10,18 @@
 
 mod agent;
 mod api;
-mod args;
-mod check;
-mod child;
-mod commands;
-mod config_file;
-mod cookie;
+mod client;
+mod config;
+mod daemon;
 mod demo;
-mod discovery;
 mod dns;
-mod duration;
 #[doc(hidden)]
 pub mod fuzzing;
-mod guard;
-mod home;
-mod host_addresses;
-mod init;
-mod interrupt;
-mod lines;
+mod http;
 mod listener;
-mod logs;
-mod names;
-mod panics;
-mod runtime;
-mod settings;
-mod style;
-mod timeout;
+mod logging;
+mod process;
+mod runtime_dir;
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -46,15 +32,18 @@ use chisme_terminal::{exit_code, out};
 use clap::FromArgMatches;
 
 use crate::api::wire::{PublishRequest, StatusChange};
-use crate::args::{Cli, Command, KeysCommand, ServicesCommand, TagsCommand, Target};
-use crate::settings::Sources;
+use crate::client::commands;
+use crate::config::cookie::sources;
+use crate::config::flags::{self, Cli, Command, KeysCommand, ServicesCommand, TagsCommand, Target};
+use crate::config::settings::Sources;
+use crate::process::{pid1, supervisor};
 
 /// Runs the program with the arguments of this process.
 pub fn main() -> ExitCode {
     let words: Vec<OsString> = std::env::args_os().collect();
-    let matches = match args::parse(&words) {
+    let matches = match flags::parse(&words) {
         Ok(matches) => matches,
-        Err(error) if args::wrong_key(&error).is_some() => {
+        Err(error) if flags::wrong_key(&error).is_some() => {
             return exit_code(Err(Sources::new(&words).wrong_value(&error).into()));
         }
         Err(error) => error.exit(),
@@ -62,7 +51,7 @@ pub fn main() -> ExitCode {
     let Cli { target, command } =
         Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     if matches!(command, Command::Agent(_))
-        && let Some(status) = init::run_child_of_process_1()
+        && let Some(status) = pid1::run_child_of_process_1()
     {
         return status;
     }
@@ -71,28 +60,28 @@ pub fn main() -> ExitCode {
 
 fn run(command: Command, target: &Target, words: &[OsString]) -> anyhow::Result<ExitCode> {
     match command {
-        Command::Agent(_) => agent::run(words),
-        Command::Check(_) => agent::check(words),
+        Command::Agent(_) => crate::daemon::start::run(words),
+        Command::Check(_) => crate::daemon::start::check(words),
         Command::Demo => demo::run(),
         Command::Guard { parent, becomes: true, command } => {
-            guard::become_program(parent, &command)
+            supervisor::become_program(parent, &command)
         }
-        Command::Guard { parent, becomes: false, command } => guard::guard(parent, &command),
+        Command::Guard { parent, becomes: false, command } => supervisor::guard(parent, &command),
         Command::Cookie { output } => {
-            let path = cookie::make(output)?;
+            let path = sources::make(output)?;
             out(&format!("{}\n", path.display()))?;
             Ok(ExitCode::SUCCESS)
         }
         Command::Completions { shell } => {
             let mut script = Vec::new();
-            clap_complete::generate(shell, &mut args::definition(), "chisme", &mut script);
+            clap_complete::generate(shell, &mut flags::definition(), "chisme", &mut script);
             out(&String::from_utf8(script)?)?;
             Ok(ExitCode::SUCCESS)
         }
         Command::Man { dir } => {
             let problem = format!("cannot write manual pages to {}", dir.display());
             std::fs::create_dir_all(&dir).context(problem.clone())?;
-            clap_mangen::generate_to(args::definition(), &dir).context(problem)?;
+            clap_mangen::generate_to(flags::definition(), &dir).context(problem)?;
             Ok(ExitCode::SUCCESS)
         }
         command => tokio::runtime::Builder::new_current_thread()
@@ -129,17 +118,21 @@ async fn ask(command: Command, target: &Target) -> anyhow::Result<ExitCode> {
         Command::Leave => commands::changed(agent.leave().await),
         Command::Refresh => commands::changed(agent.refresh().await),
         Command::Status { json } => commands::status(&agent, json).await,
-        Command::Keys { command: None, json } => commands::keys::list(&agent, json).await,
+        Command::Keys { command: None, json } => {
+            crate::client::commands::keys::steps::list(&agent, json).await
+        }
         Command::Keys { command: Some(command), .. } => match command {
             KeysCommand::Rotate { cookie_file, timeout, without_missing } => {
                 commands::rotate(agent, cookie_file.as_deref(), timeout, without_missing).await
             }
-            KeysCommand::List { json } => commands::keys::list(&agent, json).await,
+            KeysCommand::List { json } => {
+                crate::client::commands::keys::steps::list(&agent, json).await
+            }
             KeysCommand::Revoke { key: Some(key), without_missing, .. } => {
-                commands::keys::revoke(&agent, key, without_missing).await
+                crate::client::commands::keys::steps::revoke(&agent, key, without_missing).await
             }
             KeysCommand::Revoke { key: None, without_missing, .. } => {
-                commands::keys::revoke_others(&agent, without_missing).await
+                crate::client::commands::keys::steps::revoke_others(&agent, without_missing).await
             }
         },
         Command::Tags { command } => match command {

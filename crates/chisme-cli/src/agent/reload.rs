@@ -13,10 +13,10 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::state::{AgentState, Origins};
-use crate::cookie::{self, Found};
-use crate::home::tilde;
-use crate::runtime::RuntimeDir;
-use crate::settings::Settings;
+use crate::config::cookie::sources::{self, Found};
+use crate::config::settings::Settings;
+use crate::process::home_dir::tilde;
+use crate::runtime_dir::directory::RuntimeDir;
 
 /// If a file has not changed for this time, nobody is writing it any more.
 const WRITTEN_AFTER: Duration = Duration::from_millis(300);
@@ -42,7 +42,7 @@ pub(crate) struct CookieFile {
     /// Its path, if the agent can write it.
     pub(crate) path: Option<PathBuf>,
     /// The file from which the cookie comes, even if the agent cannot write it.
-    pub(super) used: Option<PathBuf>,
+    pub(crate) used: Option<PathBuf>,
     /// The cookie that the agent has saved there since it last read the file.
     saved: Option<Cookie>,
     /// The runtime directory that the user has named.
@@ -83,12 +83,12 @@ impl CookieFile {
     ///
     /// # Errors
     /// Why the file still has the old one.
-    pub(super) fn save(&mut self, cookie: &Cookie) -> Result<(), String> {
+    pub(crate) fn save(&mut self, cookie: &Cookie) -> Result<(), String> {
         if let Some(why) = self.other_use() {
             return Err(why);
         }
         let path = self.path.as_ref().ok_or("this agent has no file for it")?;
-        cookie::replace(path, cookie)
+        sources::replace(path, cookie)
             .map_err(|error| format!("{}: {}", path.display(), system(&error)))?;
         self.saved = Some(cookie.clone());
         Ok(())
@@ -101,20 +101,20 @@ impl Cookies {
         let primary = settings.cookie.find()?;
         let mut accepted = Vec::new();
         for path in &settings.args.accept_cookie_file {
-            accepted.push(cookie::from_file(path)?);
+            accepted.push(sources::from_file(path)?);
         }
         let file = CookieFile::of(settings);
         Ok(Self { primary, accepted, file: Arc::new(Mutex::new(file)) })
     }
 
     /// Returns a warning for each weak cookie. An accepted cookie lets a node in just as the primary one does.
-    pub(super) fn warnings(&self) -> Vec<String> {
+    pub(crate) fn warnings(&self) -> Vec<String> {
         let all = [&self.primary].into_iter().chain(&self.accepted);
-        all.filter_map(cookie::weakness).collect()
+        all.filter_map(sources::weakness).collect()
     }
 
     /// Logs where the cookies came from, and which of them are weak.
-    pub(super) fn log_origins(&self) {
+    pub(crate) fn log_origins(&self) {
         tracing::info!("using the cookie from {}", self.primary.origin);
         for found in &self.accepted {
             tracing::info!("also accepting the cookie from {}", found.origin);
@@ -143,7 +143,7 @@ impl Reloader {
         Self { settings, cookies, dir_changes }
     }
 
-    /// Applies the settings of [`RELOADED`](crate::args::RELOADED), and the tags and services of the file. If anything is
+    /// Applies the settings of [`RELOADED`](crate::config::flags::RELOADED), and the tags and services of the file. If anything is
     /// invalid, nothing changes and the error is logged.
     pub(crate) async fn reload(&mut self, state: &AgentState) {
         for path in self.settings.files() {
@@ -307,7 +307,7 @@ async fn until_written(path: &Path) {
 /// Returns the edits for a file that contained `was` and now contains `is`. Tags and services that
 /// were set at run time under other names are in neither, so they stay. A service that was removed
 /// at run time is missing in `present` and is not removed again.
-pub(super) fn edits(was: &Record, is: &Record, present: &Record) -> Vec<RecordEdit> {
+pub(crate) fn edits(was: &Record, is: &Record, present: &Record) -> Vec<RecordEdit> {
     let mut edits = Vec::new();
     let gone = missing(&was.tags, &is.tags);
     if !gone.is_empty() {
@@ -335,12 +335,12 @@ pub(super) fn edits(was: &Record, is: &Record, present: &Record) -> Vec<RecordEd
 }
 
 /// Returns the keys that are only in `was`.
-pub(super) fn missing<V>(was: &BTreeMap<String, V>, is: &BTreeMap<String, V>) -> Vec<String> {
+pub(crate) fn missing<V>(was: &BTreeMap<String, V>, is: &BTreeMap<String, V>) -> Vec<String> {
     was.keys().filter(|key| !is.contains_key(*key)).cloned().collect()
 }
 
 /// Returns the entries of `is` that are not the same in `was`.
-pub(super) fn added_or_changed<V: Clone + PartialEq>(
+pub(crate) fn added_or_changed<V: Clone + PartialEq>(
     was: &BTreeMap<String, V>,
     is: &BTreeMap<String, V>,
 ) -> BTreeMap<String, V> {

@@ -7,14 +7,14 @@ use std::time::{Instant, SystemTime};
 use chisme::{Cluster, KeyId, MemberState, Stopped};
 use parking_lot::Mutex;
 
-use super::messages::RecentMessages;
+use super::event_log::Timeline;
+use super::message_log::RecentMessages;
 use super::metrics::Metrics;
 use super::notices::{self, Notices};
+use super::registry::Services;
 use super::reload::{CookieFile, Cookies};
-use super::services::Services;
-use super::timeline::Timeline;
 use crate::api::wire::{KeyRow, SeedRow, StatusReport};
-use crate::settings::Settings;
+use crate::config::settings::Settings;
 
 /// A running agent.
 pub(crate) struct AgentState {

@@ -4,11 +4,5 @@
 //! `server` serves connections, `request` limits each request, and `schedule` chooses its thread. `list` writes long
 //! responses in parts, and `retained` estimates their memory. The commands use `client`.
 
-pub(crate) mod client;
-pub(crate) mod list;
-pub(crate) mod request;
-mod retained;
-pub(crate) mod routes;
-mod schedule;
-pub(crate) mod server;
+pub(crate) mod duration;
 pub(crate) mod wire;

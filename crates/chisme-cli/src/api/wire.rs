@@ -9,8 +9,8 @@ use chisme::seed::{SeedError, SeedOutcome, SeedStatus};
 use chisme::{Health, KeyUse, MemberKeys, Service, ServiceStatus};
 use serde::{Deserialize, Serialize};
 
-use crate::check::CheckPlan;
-use crate::cookie::CookieText;
+use crate::agent::checks::probe::CheckPlan;
+use crate::config::cookie::sources::CookieText;
 
 /// A service to register: the body of `PUT /v1/services/{name}`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,7 +31,11 @@ pub(crate) struct Offer {
     #[serde(default)]
     pub(crate) metadata: BTreeMap<String, String>,
     /// The agent deregisters the service if this time passes without another such request.
-    #[serde(default, with = "crate::duration::optional", skip_serializing_if = "Option::is_none")]
+    #[serde(
+        default,
+        with = "crate::api::duration::optional",
+        skip_serializing_if = "Option::is_none"
+    )]
     pub(crate) ttl: Option<Duration>,
     /// How the agent finds out whether the service works.
     #[serde(default, skip_serializing_if = "Option::is_none")]

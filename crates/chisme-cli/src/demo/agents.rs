@@ -14,9 +14,9 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 use tokio::sync::mpsc;
 
-use crate::api::client::Client;
 use crate::api::wire::EventLine;
-use crate::runtime::RuntimeDir;
+use crate::client::connection::Client;
+use crate::runtime_dir::directory::RuntimeDir;
 
 /// The environment variable with the process id of the demo. The agent ends when that process ends.
 const PARENT: &str = "CHISME_DEMO_PARENT";

@@ -6,16 +6,16 @@
 //! The DNS server has the sockets and the format of that of an agent.
 
 mod agents;
-mod stage;
-mod story;
+mod environment;
+mod steps;
 mod table;
 
 use std::process::ExitCode;
 use std::time::Duration;
 
 pub(crate) use self::agents::die_with_the_demo;
-use self::stage::Stage;
-use crate::interrupt::interrupted;
+use self::environment::Stage;
+use crate::process::interrupt::interrupted;
 
 /// The time limit of the whole demo. Stopping the agents then takes up to three seconds.
 const LIMIT: Duration = Duration::from_secs(85);
@@ -29,7 +29,7 @@ async fn show() -> anyhow::Result<ExitCode> {
     let interrupted = interrupted()?;
     let mut stage = Stage::set_up().await?;
     let ended = tokio::select! {
-        played = tokio::time::timeout(LIMIT, story::play(&mut stage)) => match played {
+        played = tokio::time::timeout(LIMIT, steps::play(&mut stage)) => match played {
             Ok(Ok(())) => Ok(ExitCode::SUCCESS),
             Ok(Err(error)) => Err(error),
             Err(_) => Err(anyhow::anyhow!("timed out in this step, {} s after the start", LIMIT.as_secs())),

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use chisme_terminal::{Cell, Table, stdout_has_colours, stdout_is_live};
 
 use crate::api::wire::EventKind;
-use crate::style;
+use crate::client::colours;
 
 /// The status of one agent in the view of another. None if it is unknown there.
 pub(super) type Seen = Option<&'static str>;
@@ -50,10 +50,10 @@ fn render(rows: &[Row], colours: bool) -> String {
         let mut cells = vec![Cell::from(row.name.clone())];
         for (m, seen) in row.view.iter().enumerate() {
             cells.push(match (row.gone, seen) {
-                (Some(gone), _) if n == m => style::state(gone),
+                (Some(gone), _) if n == m => colours::state(gone),
                 (Some(_), _) => "".into(),
                 (None, _) if n == m => "-".into(),
-                (None, Some(state)) => style::state(state),
+                (None, Some(state)) => colours::state(state),
                 (None, None) => "?".into(),
             });
         }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use chisme::{Endpoints, Member, MemberState, Record, Service, Snapshot};
 use hickory_proto::op::{Message, MessageType};
 
-use super::wire::{self, Transport};
+use super::response::{self, Transport};
 use super::{Domain, Responder};
 
 /// A DNS server that knows a few members.
@@ -43,7 +43,7 @@ impl NameServer {
     /// # Panics
     /// If an answer is longer than allowed, or if hickory cannot read it.
     pub fn ask(&self, message: &[u8]) {
-        if let Some(answer) = wire::truncated(message) {
+        if let Some(answer) = response::truncated(message) {
             assert!(answer.len() <= message.len(), "a victim would get more than was sent");
             Message::from_vec(&answer).expect("a valid answer");
         }

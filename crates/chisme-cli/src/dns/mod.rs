@@ -5,16 +5,16 @@
 //! the answer to a question is. `wire` reads questions and writes answers, and `server` has the sockets.
 //! `rate_limit` protects the victims of forged queries. `fixed` has the records of the demo.
 
-mod answer;
 mod directory;
-pub(crate) mod fixed;
 pub(crate) mod fuzzing;
 mod names;
 mod rate_limit;
+mod response;
 mod server;
+pub(crate) mod static_zone;
 #[cfg(test)]
 mod tests;
-mod wire;
+mod zone;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,11 +22,11 @@ use std::time::Duration;
 use chisme::Snapshot;
 use parking_lot::Mutex;
 
-use self::answer::Zone;
 use self::directory::Directory;
 pub(crate) use self::names::{Domain, notes};
+use self::response::Transport;
 pub(crate) use self::server::Server;
-use self::wire::Transport;
+use self::zone::Zone;
 
 /// Answers questions.
 struct Responder {
@@ -51,13 +51,13 @@ impl Responder {
 
     /// Returns the answer to a message, or none if it deserves none.
     fn answer(&self, message: &[u8], transport: Transport) -> Option<Vec<u8>> {
-        let question = match wire::read(message) {
+        let question = match response::read(message) {
             Ok(question) => question,
             Err(refusal) => return refusal,
         };
         let limit = question.limit(transport);
         let answer = self.zone.answer(&self.directory(), &question, limit);
-        Some(wire::write(&question, &answer, &self.zone, transport))
+        Some(response::write(&question, &answer, &self.zone, transport))
     }
 
     fn directory(&self) -> Arc<Directory> {

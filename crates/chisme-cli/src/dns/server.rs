@@ -15,12 +15,12 @@ use tokio::runtime::Handle;
 use tokio::time::timeout;
 
 use super::rate_limit::RateLimit;
-use super::wire::{self, Transport};
+use super::response::{self, Transport};
 use super::{Domain, Responder};
-use crate::host_addresses::bind_error;
+use crate::config::host_address::bind_error;
+use crate::config::settings::Settings;
 use crate::listener::{self, Client, Clients};
-use crate::panics;
-use crate::settings::Settings;
+use crate::process::panics;
 
 /// The maximum number of TCP connections.
 pub(super) const MAX_CONNECTIONS: usize = 128;
@@ -137,7 +137,7 @@ impl UdpResponder {
     fn answer(&mut self, query: &[u8], client: IpAddr) -> Option<Vec<u8>> {
         if !self.limit.allows(client, Instant::now()) {
             self.rate_limited.increment(1);
-            return wire::truncated(query);
+            return response::truncated(query);
         }
         let answer = (self.respond)(query, Transport::Udp)?;
         self.limit.add(client, answer.len());

@@ -131,7 +131,7 @@ fn ips(records: &[hickory_proto::rr::Record]) -> Vec<IpAddr> {
 fn strange_questions_have_their_answers() {
     let responder = responder(0, cluster());
     let mut count = 0;
-    for line in include_str!("questions.zone").lines() {
+    for line in include_str!("queries.zone").lines() {
         if line.is_empty() || line.starts_with(';') {
             continue;
         }
@@ -310,7 +310,7 @@ async fn oldest_connection_makes_room() {
 
 #[test]
 fn panic_costs_only_its_query() {
-    crate::panics::tests::expect_survival(|| {
+    crate::process::panics::tests::expect_survival(|| {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         runtime.expect("a runtime").block_on(async {
             let sockets = Sockets::bind(([127, 0, 0, 1], 0).into()).await.expect("a free port");

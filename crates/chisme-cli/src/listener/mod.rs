@@ -29,7 +29,7 @@ use tokio::task::{JoinSet, unconstrained};
 
 use self::connections::{Connections, Id};
 use self::worker::{Turn, Worker};
-use crate::panics::{self, Panicked};
+use crate::process::panics::{self, Panicked};
 
 /// How long unfinished responses may take after the agent has stopped.
 const STOP_TIMEOUT: Duration = Duration::from_millis(500);

@@ -10,7 +10,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, Notify, mpsc, oneshot};
 
-use crate::panics::{self, Panicked};
+use crate::process::panics::{self, Panicked};
 
 /// The number of jobs that the thread can take without waking the thread of the sockets. Further jobs wait in their tasks.
 const QUEUE_LENGTH: usize = 8;

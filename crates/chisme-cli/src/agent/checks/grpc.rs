@@ -1,0 +1,90 @@
+//! The health protocol of gRPC, of which this is the smallest part that a check needs.
+//!
+//! <https://github.com/grpc/grpc/blob/master/doc/health-checking.md> defines it.
+
+use bytes::Bytes;
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::Request;
+use hyper::header::HeaderValue;
+use hyper_util::rt::{TokioExecutor, TokioIo};
+
+use super::probe::{Failure, connect};
+
+/// The maximum size of an answer in bytes.
+const MAX_ANSWER_BYTES: usize = 4096;
+
+/// Calls `grpc.health.v1.Health/Check`. A message travels as a flag, its length in four bytes, and its bytes.
+pub(super) async fn ask(server: &str, service: &str) -> Result<(), Failure> {
+    let stream = connect(server.to_owned()).await?;
+    let io = TokioIo::new(stream);
+    let (mut sender, connection) =
+        hyper::client::conn::http2::handshake(TokioExecutor::new(), io).await?;
+    tokio::spawn(connection);
+    // Field 1 is the name of the service. It is left out if it is empty.
+    let message = match u8::try_from(service.len())? {
+        0 => Vec::new(),
+        len => [&[0x0a, len], service.as_bytes()].concat(),
+    };
+    let len = u32::try_from(message.len())?.to_be_bytes();
+    let request = Request::post(format!("http://{server}/grpc.health.v1.Health/Check"))
+        .header("content-type", "application/grpc")
+        .header("te", "trailers")
+        .body(Full::new(Bytes::from([&[0], &len[..], &message].concat())))?;
+    let (head, body) = sender.send_request(request).await?.into_parts();
+    let answer = Limited::new(body, MAX_ANSWER_BYTES).collect().await?;
+    let status = answer.trailers().unwrap_or(&head.headers).get("grpc-status");
+    let status = status.map(HeaderValue::to_str).transpose()?.unwrap_or("missing").to_owned();
+    if status != "0" {
+        return Err(format!("gRPC status {status}").into());
+    }
+    // Field 1 of the answer is the state, and 1 stands for SERVING.
+    match answer.to_bytes().get(5..) {
+        Some([0x08, 1]) => Ok(()),
+        _ => Err("not serving".into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::convert::Infallible;
+
+    use hyper::Response;
+    use hyper::body::Incoming;
+    use hyper::header::{HeaderMap, HeaderName};
+    use hyper::service::service_fn;
+
+    use super::*;
+    use crate::agent::checks::probe::{Answer, Check};
+
+    /// Answers calls of the health protocol: `billing` is serving, and others are not.
+    async fn answer_health(request: Request<Incoming>) -> Result<Response<BoxBody>, Infallible> {
+        assert_eq!(request.uri().path(), "/grpc.health.v1.Health/Check");
+        let message = request.into_body().collect().await.expect("a message").to_bytes();
+        let state = if message.ends_with(b"billing") { 1 } else { 2 };
+        let message = Full::new(Bytes::from(vec![0, 0, 0, 0, 2, 0x08, state]));
+        let trailers = HeaderMap::from_iter([(
+            HeaderName::from_static("grpc-status"),
+            HeaderValue::from_static("0"),
+        )]);
+        Ok(Response::new(message.with_trailers(async { Some(Ok(trailers)) }).boxed()))
+    }
+
+    type BoxBody = http_body_util::combinators::BoxBody<Bytes, Infallible>;
+
+    #[tokio::test]
+    async fn grpc_check_reads_the_state_of_a_service() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("bound");
+        let addr = listener.local_addr().expect("bound");
+        tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                let connection = hyper::server::conn::http2::Builder::new(TokioExecutor::new())
+                    .serve_connection(TokioIo::new(stream), service_fn(answer_health));
+                tokio::spawn(connection);
+            }
+        });
+        let check =
+            |service: &str| format!("grpc://{addr}/{service}").parse::<Check>().expect("valid");
+        assert_eq!(check("billing").run().await, Ok(Answer::Works));
+        assert_eq!(check("other").run().await, Err("not serving".to_owned()));
+    }
+}

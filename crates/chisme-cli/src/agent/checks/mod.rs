@@ -1,0 +1,3 @@
+#[cfg(feature = "grpc")]
+mod grpc;
+pub(crate) mod probe;

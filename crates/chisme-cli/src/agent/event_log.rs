@@ -1,0 +1,256 @@
+//! The latest events of the agent, numbered, for all clients that follow them.
+//!
+//! An event has an id: the session of the node, and the number of the event. A client that has lost its connection
+//! names the last id that it knows, and gets what it has missed.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use chisme::{Cluster, Event};
+use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::watch;
+
+use super::member_diff::View;
+use super::notices;
+use crate::api::wire::{EventKind, EventLine, unix_nanos};
+
+/// The maximum number of events that are kept. A client that has missed more starts again with the present view.
+const MAX_EVENTS: usize = 1024;
+
+/// The events, and the view that they have led to.
+pub(crate) struct Timeline {
+    node: String,
+    session: String,
+    state: Mutex<State>,
+    /// Wakes the readers after each event.
+    added: watch::Sender<()>,
+}
+
+#[derive(Default)]
+struct State {
+    view: View,
+    events: VecDeque<EventLine>,
+    /// The number of the last event.
+    last: u64,
+    has_ended: bool,
+}
+
+impl Timeline {
+    /// Returns an empty timeline for the node.
+    pub(crate) fn new(cluster: &Cluster) -> Arc<Self> {
+        Arc::new(Self {
+            node: cluster.name().to_string(),
+            session: cluster.snapshot().local().session.to_string(),
+            state: Mutex::default(),
+            added: watch::Sender::new(()),
+        })
+    }
+
+    /// Adds a line that says that the node is ready, and returns it.
+    pub(crate) fn add_ready(&self, at: SystemTime) -> EventLine {
+        let mut state = self.lock();
+        let node = Some(self.node.clone());
+        let line = self.line(at, EventKind::Ready, node, state.view.n(), String::new());
+        state.push(line.clone());
+        self.added.send_replace(());
+        line
+    }
+
+    /// Adds an event of the node, and returns its lines. It has none if it only repeats what readers know.
+    pub(crate) fn add(&self, event: &Event, at: SystemTime) -> Vec<EventLine> {
+        let mut lines = Vec::new();
+        let mut state = self.lock();
+        let changes = state.view.apply(event);
+        let n = state.view.n();
+        match event {
+            Event::Lagged(lost) => {
+                let detail = format!("{lost} events were lost");
+                lines.push(self.line(at, EventKind::Lagged, None, n, detail));
+            }
+            Event::Stopped(reason) => {
+                state.has_ended = true;
+                lines.push(self.line(at, EventKind::Stopped, None, n, reason.to_string()));
+            }
+            event => {
+                if let Some(described) = notices::describe(event) {
+                    lines.push(self.line(at, described.kind, None, n, described.text));
+                }
+            }
+        }
+        for change in changes {
+            let addrs: Vec<String> = change.endpoints.iter().map(|addr| addr.to_string()).collect();
+            let peer = Some(change.peer.to_string());
+            lines.push(self.line(at, change.event, peer, change.n, addrs.join(" ")));
+        }
+        for line in &lines {
+            state.push(line.clone());
+        }
+        self.added.send_replace(());
+        lines
+    }
+
+    /// Returns a reader that continues after the event with this id. Without an id, or if the events after it are not
+    /// known any more, the reader starts with the present view.
+    pub(crate) fn follow(self: &Arc<Self>, after: Option<&str>) -> Reader {
+        self.read_after(after.and_then(|id| self.number(id)))
+    }
+
+    /// Returns a reader that starts with up to `count` past events.
+    pub(crate) fn replay(self: &Arc<Self>, count: usize) -> Reader {
+        let state = self.lock();
+        let known = state.last - state.events.len().min(count) as u64;
+        drop(state);
+        self.read_after(Some(known))
+    }
+
+    fn read_after(self: &Arc<Self>, known: Option<u64>) -> Reader {
+        Reader { timeline: Arc::clone(self), known, added: self.added.subscribe() }
+    }
+
+    fn line(
+        &self,
+        at: SystemTime,
+        event: EventKind,
+        peer: Option<String>,
+        n: usize,
+        detail: String,
+    ) -> EventLine {
+        let detail = if detail.is_empty() { None } else { Some(detail) };
+        EventLine { t: unix_nanos(at), node: self.node.clone(), event, peer, n, detail }
+    }
+
+    /// Returns the id of the event with this number.
+    fn id(&self, number: u64) -> String {
+        format!("{}-{number}", self.session)
+    }
+
+    /// Returns the number of the event with this id. None if it is of another run of the agent.
+    fn number(&self, id: &str) -> Option<u64> {
+        let (session, number) = id.split_once('-')?;
+        if session != self.session {
+            return None;
+        }
+        number.parse().ok()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock()
+    }
+}
+
+impl State {
+    fn push(&mut self, line: EventLine) {
+        if self.events.len() == MAX_EVENTS {
+            self.events.pop_front();
+        }
+        self.events.push_back(line);
+        self.last += 1;
+    }
+}
+
+/// The position of one client.
+pub(crate) struct Reader {
+    timeline: Arc<Timeline>,
+    /// The number of the last event that the client knows.
+    known: Option<u64>,
+    added: watch::Receiver<()>,
+}
+
+impl Reader {
+    /// Returns the next event and its id. None after the node has stopped. Cancel safe.
+    pub(crate) async fn next(&mut self) -> Option<(String, EventLine)> {
+        loop {
+            self.added.borrow_and_update();
+            // Read first, because another thread may add the last event and end the timeline in between.
+            let has_ended = self.timeline.lock().has_ended;
+            if let Some((number, line)) = self.next_known() {
+                self.known = Some(number);
+                return Some((self.timeline.id(number), line));
+            }
+            if has_ended {
+                return None;
+            }
+            self.added.changed().await.ok()?;
+        }
+    }
+
+    /// Returns the number and the line of the next event. None if the client knows all.
+    fn next_known(&self) -> Option<(u64, EventLine)> {
+        let state = self.timeline.lock();
+        if self.known == Some(state.last) {
+            return None;
+        }
+        let oldest = state.last + 1 - state.events.len() as u64;
+        if let Some(known) = self.known
+            && let Some(next) = known.checked_add(1)
+            // A client may name any number.
+            && (oldest..=state.last).contains(&next)
+        {
+            let place = usize::try_from(next - oldest).expect("below MAX_EVENTS");
+            return Some((next, state.events[place].clone()));
+        }
+        let mut names = self.timeline.node.clone();
+        for name in state.view.names() {
+            names += &format!(" {name}");
+        }
+        let now = SystemTime::now();
+        let line = self.timeline.line(now, EventKind::Snapshot, None, state.view.n(), names);
+        Some((state.last, line))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chisme::{Member, MemberState};
+
+    use super::*;
+
+    fn timeline() -> Arc<Timeline> {
+        Arc::new(Timeline {
+            node: "n1@a".to_owned(),
+            session: "5e55".to_owned(),
+            state: Mutex::default(),
+            added: watch::Sender::new(()),
+        })
+    }
+
+    fn flap(timeline: &Timeline, times: u64) {
+        let mut member = Member::started("n2@a", 1);
+        for _ in 0..times {
+            timeline.add(&Event::Up(member.clone()), SystemTime::now());
+            member.state = MemberState::Down;
+            timeline.add(&Event::Down(member.clone()), SystemTime::now());
+            member.state = MemberState::Alive;
+        }
+    }
+
+    #[tokio::test]
+    async fn reader_continues_after_its_last_event() {
+        let timeline = timeline();
+        let mut reader = timeline.follow(None);
+        let (first, line) = reader.next().await.expect("it runs");
+        assert_eq!((first.as_str(), line.event), ("5e55-0", EventKind::Snapshot));
+        flap(&timeline, 1);
+        let (id, line) = reader.next().await.expect("it runs");
+        assert_eq!((id.as_str(), line.event), ("5e55-1", EventKind::Up));
+        let (id, line) = timeline.follow(Some(&id)).next().await.expect("it runs");
+        assert_eq!((id.as_str(), line.event), ("5e55-2", EventKind::Down));
+        let (id, line) = timeline.replay(60).next().await.expect("it runs");
+        assert_eq!((id.as_str(), line.event), ("5e55-1", EventKind::Up));
+    }
+
+    #[tokio::test]
+    async fn unknown_position_starts_with_present_view() {
+        let timeline = timeline();
+        flap(&timeline, MAX_EVENTS as u64);
+        let last = 2 * MAX_EVENTS as u64;
+        for known in ["5e55-1", "5e55-999999", "5e55-18446744073709551615", "0123-5", "nonsense"] {
+            let (id, line) = timeline.follow(Some(known)).next().await.expect("it runs");
+            assert_eq!((id, line.event), (format!("5e55-{last}"), EventKind::Snapshot), "{known}");
+        }
+        let oldest = format!("5e55-{}", last - MAX_EVENTS as u64);
+        let (_, line) = timeline.follow(Some(&oldest)).next().await.expect("it runs");
+        assert_eq!(line.event, EventKind::Up);
+    }
+}

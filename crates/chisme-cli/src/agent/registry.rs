@@ -1,0 +1,514 @@
+//! Leases and health checks of the services that this agent offers. If a lease expires,
+//! the agent deregisters the service. If a check fails, the agent marks the service as failing.
+//!
+//! Several programs may offer the same service at one port, for example two versions during an upgrade. What the one that
+//! was registered last says of it counts until its lease ends.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use chisme::{ChangeError, Cluster, RecordEdit, Service, ServiceStatus};
+use tokio::runtime::Handle;
+use tokio::sync::{Mutex, watch};
+use tokio::task::JoinSet;
+use tokio::time::sleep_until;
+
+use super::checks::probe;
+use super::store::{SavedService, Store};
+use super::timeout::within;
+use crate::api::wire::Offer;
+use crate::config::settings::Settings;
+
+/// The key in the metadata of a service that holds the reason why its check fails.
+pub(crate) const FAILURE_KEY: &str = "check";
+
+/// A longer lease means this one. Later moments have no number.
+const LONGEST_LEASE: Duration = Duration::from_secs(365 * 24 * 3600);
+
+/// The maximum number of programs that keep one service registered. Further ones cannot drain or deregister it.
+const MAX_OWNERS: usize = 16;
+
+/// The services of the agent's node.
+pub(crate) struct Services {
+    cluster: Cluster,
+    /// Those with a lease or a check, by name. The others are only in the record of the node.
+    supervised: Mutex<BTreeMap<String, Supervised>>,
+    store: parking_lot::Mutex<Store>,
+    /// Where leases and checks run, whichever thread registers them.
+    runtime: Handle,
+}
+
+/// Why a service is not changed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ServiceError {
+    /// Another program has the name.
+    #[error(
+        "a program at port {port} of this node offers {name} already: each agent has one instance of a service"
+    )]
+    Held {
+        /// The name of the service.
+        name: String,
+        /// The port of the other program.
+        port: u16,
+    },
+    /// The service was registered without a lease. If a program took it over, it would end with the program.
+    #[error(
+        "{0} is registered at this node until somebody deregisters it, by the configuration file or by a request without a lease"
+    )]
+    Permanent(String),
+    /// The program has no lease of the service, or it is not the only one.
+    #[error("{0} is not registered by this owner, or another program keeps it registered")]
+    NotOnlyOwner(String),
+    /// The node has rejected the change.
+    #[error(transparent)]
+    Change(#[from] ChangeError),
+}
+
+/// A service with a lease or a check.
+struct Supervised {
+    offer: Offer,
+    /// The service as its owner wants it.
+    wanted: Service,
+    /// The status that its owner wants when the agent has restarted.
+    status_after_restart: ServiceStatus,
+    /// Whether the service has worked since the registration, perhaps before this offer was made.
+    has_worked: bool,
+    /// Why the checks have taken the service out.
+    failure: Option<String>,
+    /// Whether the check has succeeded since this offer was made.
+    this_offer_has_worked: bool,
+    /// The programs that keep it registered, and when the lease of each expires.
+    owners: BTreeMap<String, Instant>,
+    /// The program that has made this offer.
+    offered_by: String,
+    /// When the last lease expires.
+    expiry: watch::Sender<Instant>,
+    /// Dropping it ends the tasks.
+    tasks: JoinSet<()>,
+}
+
+impl Supervised {
+    /// Returns a service that no check has tried yet, and that no lease keeps.
+    fn new(name: &str, offer: Offer, owner: &str) -> Self {
+        Self {
+            wanted: offer.service(name),
+            status_after_restart: offer.status,
+            offer,
+            has_worked: false,
+            failure: None,
+            this_offer_has_worked: false,
+            owners: BTreeMap::new(),
+            offered_by: owner.to_owned(),
+            expiry: watch::Sender::new(Instant::now()),
+            tasks: JoinSet::new(),
+        }
+    }
+
+    fn set_status(&mut self, status: ServiceStatus) {
+        self.wanted.status = status;
+        self.status_after_restart = status;
+    }
+
+    /// Takes over what is known of the service that this one replaces.
+    fn inherit(&mut self, replaced: &Self) {
+        if self.offer.ttl.is_some() {
+            self.owners.clone_from(&replaced.owners);
+        }
+        if replaced.offer.check.is_none() {
+            return;
+        }
+        self.has_worked = replaced.has_worked;
+        if self.offer.check.is_some() {
+            self.failure.clone_from(&replaced.failure);
+        }
+    }
+
+    /// Renews the lease of a program. Returns whether it had one.
+    fn renew(&mut self, owner: &str, ttl: Option<Duration>) -> bool {
+        let now = Instant::now();
+        self.owners.retain(|_, expiry| *expiry > now);
+        let is_known = self.owners.contains_key(owner);
+        if let Some(ttl) = ttl {
+            let expiry = now + ttl.min(LONGEST_LEASE);
+            self.expiry.send_modify(|last| *last = expiry.max(*last));
+            if is_known || self.owners.len() < MAX_OWNERS {
+                self.owners.insert(owner.to_owned(), expiry);
+            }
+        }
+        is_known
+    }
+
+    /// Returns whether this program only renews its lease, because another one has registered the service later.
+    fn is_superseded(&self, owner: &str) -> bool {
+        self.offered_by != owner && self.has_lease(owner) && self.has_lease(&self.offered_by)
+    }
+
+    fn has_lease(&self, owner: &str) -> bool {
+        self.owners.get(owner).is_some_and(|expiry| *expiry > Instant::now())
+    }
+
+    /// Returns whether this program keeps the service registered, and no other one does. Its own lease may have expired.
+    fn has_only(&self, owner: &str) -> bool {
+        for other in self.owners.keys() {
+            if other != owner && self.has_lease(other) {
+                return false;
+            }
+        }
+        self.owners.contains_key(owner)
+    }
+
+    /// Describes the service for the next start of the agent.
+    fn saved(&self) -> SavedService {
+        let mut owners: Vec<String> = self.owners.keys().cloned().collect();
+        // The one that has made the offer comes first.
+        owners.sort_by_key(|owner| *owner != self.offered_by);
+        SavedService {
+            offer: self.offer.clone(),
+            status: self.status_after_restart,
+            has_worked: self.has_worked,
+            failure: self.failure.clone(),
+            owners,
+        }
+    }
+
+    /// Returns why the service does not work. None if it works, or if an earlier version may still do its work.
+    fn failure(&self) -> Option<&String> {
+        if self.earlier_version_until().is_some() {
+            return None;
+        }
+        self.failure.as_ref()
+    }
+
+    /// As long as this offer has never worked, an earlier version may still answer. Returns when the lease of that one ends.
+    fn earlier_version_until(&self) -> Option<Instant> {
+        if !self.has_worked || self.this_offer_has_worked {
+            return None;
+        }
+        let mut last = None;
+        for (owner, expiry) in &self.owners {
+            if *owner != self.offered_by && *expiry > Instant::now() {
+                last = last.max(Some(*expiry));
+            }
+        }
+        last
+    }
+
+    /// Returns the service as the other members see it, without the reason for a failure.
+    fn published(&self) -> Service {
+        let mut service = self.wanted.clone();
+        // Only if the owner wants the service to run, the check decides its status.
+        if self.offer.check.is_none() || service.status != ServiceStatus::Running {
+            return service;
+        }
+        if !self.has_worked {
+            service.status = ServiceStatus::Starting;
+        } else if self.failure().is_some() {
+            service.status = ServiceStatus::Failing;
+        }
+        service
+    }
+}
+
+impl Services {
+    /// Returns the services of a node. Their leases and checks run on the current runtime. `store` is for the next start of
+    /// the agent.
+    pub(crate) fn new(cluster: Cluster, store: Store) -> Arc<Self> {
+        Arc::new(Self {
+            cluster,
+            supervised: Mutex::default(),
+            store: parking_lot::Mutex::new(store),
+            runtime: Handle::current(),
+        })
+    }
+
+    /// Saves what was set at run time, after a change of the tags.
+    pub(crate) async fn save(&self) {
+        self.save_with(&*self.supervised.lock().await);
+    }
+
+    fn save_with(&self, supervised: &BTreeMap<String, Supervised>) {
+        let mut saved = BTreeMap::new();
+        for (name, service) in supervised {
+            saved.insert(name.clone(), service.saved());
+        }
+        let mut store = self.store.lock();
+        store.save(&self.cluster.record(), saved);
+    }
+
+    /// The runtime directory is at another place.
+    pub(crate) fn move_saved(&self, path: PathBuf) {
+        self.store.lock().move_to(path);
+    }
+
+    /// The configuration file was read again.
+    pub(crate) async fn set_file(&self, settings: &Settings) {
+        self.store.lock().set_file(settings);
+        self.save().await;
+    }
+
+    /// Registers a service as it was before the agent has restarted. Each program has a new lease to renew. Does not save:
+    /// the caller does so after the last service.
+    pub(crate) async fn restore(
+        self: &Arc<Self>,
+        name: &str,
+        saved: SavedService,
+    ) -> Result<(), ChangeError> {
+        let ttl = saved.offer.ttl;
+        let offered_by = saved.owners.first().map_or("", String::as_str);
+        let mut service = Supervised::new(name, saved.offer, offered_by);
+        service.set_status(saved.status);
+        service.has_worked = saved.has_worked;
+        service.failure = saved.failure;
+        for owner in &saved.owners {
+            service.renew(owner, ttl);
+        }
+        let mut supervised = self.supervised.lock().await;
+        self.supervise(name, service, &mut supervised).await
+    }
+
+    /// Registers a service, or replaces the one with this name. `owner` tells apart programs that offer the same service: it
+    /// ends with the last of them.
+    ///
+    /// The service gets the status of the offer, so registering it again ends a drain. Only a program that renews its lease
+    /// leaves the status as it is.
+    ///
+    /// # Errors
+    /// [`ServiceError`] if the offer is invalid or too large, or if another program has registered the name. Nothing
+    /// has changed then.
+    pub(crate) async fn register(
+        self: &Arc<Self>,
+        name: &str,
+        offer: Offer,
+        owner: &str,
+    ) -> Result<(), ServiceError> {
+        let mut supervised = self.supervised.lock().await;
+        let is_registered = self.cluster.record().services.contains_key(name);
+        let is_leased = supervised.get(name).is_some_and(|known| known.offer.ttl.is_some());
+        if is_registered && !is_leased && offer.ttl.is_some() {
+            return Err(ServiceError::Permanent(name.to_owned()));
+        }
+        let ttl = offer.ttl;
+        let mut new = Supervised::new(name, offer, owner);
+        // A service that runs stays so until the new check has spoken.
+        new.has_worked = is_registered;
+        if let Some(known) = supervised.get_mut(name) {
+            if is_registered && (known.offer == new.offer || known.is_superseded(owner)) {
+                if known.renew(owner, ttl) {
+                    return Ok(());
+                }
+                // Its check goes on. Another program may have drained the service and died.
+                known.set_status(new.offer.status);
+                known.offered_by = new.offered_by;
+                self.publish(known).await?;
+                self.save_with(&supervised);
+                return Ok(());
+            }
+            let port = known.offer.port;
+            if is_leased && ttl.is_some() && port != new.offer.port {
+                // Two programs with the same name would replace each other at each renewal.
+                return Err(ServiceError::Held { name: name.to_owned(), port });
+            }
+            new.inherit(known);
+        }
+        new.renew(owner, ttl);
+        self.supervise(name, new, &mut supervised).await?;
+        self.save_with(&supervised);
+        Ok(())
+    }
+
+    /// Registers a service with a check that is new in the configuration file, or has changed there. A status that a command
+    /// has set stays, unless the file has changed the status.
+    pub(crate) async fn register_from_file(
+        self: &Arc<Self>,
+        name: &str,
+        offer: Offer,
+    ) -> Result<(), ChangeError> {
+        let mut supervised = self.supervised.lock().await;
+        let present = self.cluster.record().services.get(name).map(|service| service.status);
+        let mut new = Supervised::new(name, offer, "");
+        // A service that runs stays so until the new check has spoken.
+        new.has_worked = present.is_some();
+        if let Some(known) = supervised.get(name) {
+            if known.offer.status == new.offer.status {
+                new.wanted.status = known.wanted.status;
+                new.status_after_restart = known.status_after_restart;
+            }
+            new.inherit(known);
+        } else if let Some(status @ (ServiceStatus::Draining | ServiceStatus::Paused)) = present {
+            // It has had no check, and somebody has drained it.
+            new.set_status(status);
+        }
+        self.supervise(name, new, &mut supervised).await?;
+        self.save_with(&supervised);
+        Ok(())
+    }
+
+    /// Publishes a service, and starts to look after it. Call [`Supervised::renew`] before if it has a lease.
+    async fn supervise(
+        self: &Arc<Self>,
+        name: &str,
+        mut new: Supervised,
+        supervised: &mut BTreeMap<String, Supervised>,
+    ) -> Result<(), ChangeError> {
+        self.publish(&new).await?;
+        supervised.remove(name);
+        if new.offer.ttl.is_some() {
+            let expiry = new.expiry.subscribe();
+            new.tasks
+                .spawn_on(expire(Arc::downgrade(self), name.to_owned(), expiry), &self.runtime);
+        }
+        if let Some(plan) = new.offer.check.clone() {
+            let services = Arc::downgrade(self);
+            let name = name.to_owned();
+            let checks = probe::repeat(plan, async move |result| {
+                if let Some(services) = services.upgrade() {
+                    services.publish_result(&name, result).await;
+                }
+            });
+            new.tasks.spawn_on(checks, &self.runtime);
+        }
+        if !new.tasks.is_empty() {
+            supervised.insert(name.to_owned(), new);
+        }
+        Ok(())
+    }
+
+    /// Changes the status of a service, for one with a check or a lease perhaps only until the agent restarts. With an `owner`,
+    /// only if no other program keeps it registered.
+    ///
+    /// # Errors
+    /// [`ServiceError`] if it is not registered, or if others have it.
+    pub(crate) async fn set_status(
+        &self,
+        name: &str,
+        status: ServiceStatus,
+        until_restart: bool,
+        owner: Option<&str>,
+    ) -> Result<(), ServiceError> {
+        let mut supervised = self.supervised.lock().await;
+        let service = supervised.get_mut(name);
+        if let Some(owner) = owner {
+            let has_only = service.as_ref().is_some_and(|service| service.has_only(owner));
+            if !has_only {
+                return Err(ServiceError::NotOnlyOwner(name.to_owned()));
+            }
+        }
+        match service {
+            None => self.cluster.set_status(name, status).await?,
+            Some(service) => {
+                service.wanted.status = status;
+                if !until_restart {
+                    service.status_after_restart = status;
+                }
+                self.publish(service).await?;
+            }
+        }
+        self.save_with(&supervised);
+        Ok(())
+    }
+
+    /// Deregisters a service. With an `owner`, it stays registered for the other programs that keep it.
+    ///
+    /// # Errors
+    /// [`ServiceError`] if it is not registered, or only by others.
+    pub(crate) async fn deregister(
+        &self,
+        name: &str,
+        owner: Option<&str>,
+    ) -> Result<(), ServiceError> {
+        let mut supervised = self.supervised.lock().await;
+        if let Some(owner) = owner {
+            let service = match supervised.get_mut(name) {
+                Some(service) if service.owners.contains_key(owner) => service,
+                _ => return Err(ServiceError::NotOnlyOwner(name.to_owned())),
+            };
+            if !service.has_only(owner) {
+                service.owners.remove(owner);
+                return Ok(self.publish(service).await?);
+            }
+        }
+        // `expire` calls this in one of these tasks, which are aborted when they are dropped: not before the change.
+        let _ended = supervised.remove(name);
+        self.cluster.deregister(name).await?;
+        self.save_with(&supervised);
+        Ok(())
+    }
+
+    /// Ends the lease and the check of a service, which stays registered. Does not save: `set_file` does so at the end of the
+    /// reload.
+    pub(crate) async fn release(&self, name: &str) {
+        self.supervised.lock().await.remove(name);
+    }
+
+    /// Publishes a change that the check has found: the service works now, or it fails.
+    async fn publish_result(self: &Arc<Self>, name: &str, result: Result<(), String>) {
+        let mut supervised = self.supervised.lock().await;
+        let Some(service) = supervised.get_mut(name) else { return };
+        match &result {
+            Ok(()) => tracing::info!("the service {name} works"),
+            Err(reason) if !service.has_worked => {
+                tracing::info!("the service {name} does not answer its check yet: {reason}");
+            }
+            Err(reason) => tracing::warn!("the check of the service {name} fails: {reason}"),
+        }
+        service.has_worked |= result.is_ok();
+        service.this_offer_has_worked |= result.is_ok();
+        service.failure = result.err();
+        if let Err(error) = self.publish(service).await {
+            tracing::warn!("the result of this check cannot be published: {error}");
+        }
+        if service.failure.is_some()
+            && let Some(until) = service.earlier_version_until()
+        {
+            let services = Arc::downgrade(self);
+            let name = name.to_owned();
+            service.tasks.spawn(async move {
+                sleep_until(until.into()).await;
+                if let Some(services) = services.upgrade() {
+                    services.publish_again(&name).await;
+                }
+            });
+        }
+        self.save_with(&supervised);
+    }
+
+    /// An earlier version of a service does not hide the failure of the present one any more.
+    async fn publish_again(&self, name: &str) {
+        let supervised = self.supervised.lock().await;
+        if let Some(service) = supervised.get(name) {
+            // If the node has stopped, nobody sees the service.
+            _ = self.publish(service).await;
+        }
+    }
+
+    /// Publishes a service, and why its check fails.
+    async fn publish(&self, service: &Supervised) -> Result<(), ChangeError> {
+        let published = service.published();
+        if let Some(failure) = service.failure() {
+            let mut explained = published.clone();
+            explained.metadata.insert(FAILURE_KEY.to_owned(), failure.clone());
+            if self.cluster.edit_record(RecordEdit::Put(explained)).await.is_ok() {
+                return Ok(());
+            }
+            // The record may have no room for the reason. The status matters more.
+        }
+        self.cluster.edit_record(RecordEdit::Put(published)).await
+    }
+}
+
+/// Deregisters a service when its last lease has expired.
+async fn expire(services: Weak<Services>, name: String, mut expiry: watch::Receiver<Instant>) {
+    loop {
+        let remaining = expiry.borrow_and_update().saturating_duration_since(Instant::now());
+        if within(remaining, expiry.changed()).await.is_none() {
+            break;
+        }
+    }
+    if let Some(services) = services.upgrade() {
+        tracing::warn!("the lease of the service {name} has expired: deregistering it");
+        // It may be gone already.
+        let _ = services.deregister(&name, None).await;
+    }
+}

@@ -1,0 +1,3 @@
+mod roster;
+pub(super) mod rotate;
+pub(crate) mod steps;

@@ -1,0 +1,147 @@
+//! The members that must confirm a key change before a command reports success.
+//!
+//! The agent sends a change only to members that are up. A member that restarts or is partitioned is not up at that moment,
+//! and is locked out if the change goes on without it.
+
+use std::collections::BTreeSet;
+use std::time::{Duration, SystemTime};
+
+use anyhow::{Context, bail};
+use chisme::{Member, MemberState};
+
+use super::steps::names;
+use crate::api::wire::MemberKeysRow;
+use crate::client::connection::{Client, ClientError};
+
+/// How long a member that has left is expected back. A graceful restart starts with a leave.
+const RESTART_TIME: Duration = Duration::from_secs(60);
+
+/// What to do about members that are missing before any key has been replaced.
+pub(super) const MISSING_ADVICE: &str = "bring them back and repeat the command. If a member is gone for good, run `chisme forget NAME` if it is down, or wait a minute if it has left. Or add --without-missing: then they need the new cookie to come back";
+
+/// Tracks the expected members during one command.
+pub(super) struct Roster {
+    /// Members that left before this time are not expected back.
+    left_after: SystemTime,
+    /// Every member that was expected at some point. The agent forgets members if it restarts during the command.
+    expected: BTreeSet<String>,
+    /// The members that `--without-missing` skips.
+    skipped: BTreeSet<String>,
+}
+
+impl Roster {
+    /// Reads the members at the start of a command. With `without_missing`, members that are not up now are skipped.
+    ///
+    /// # Errors
+    /// If the agent has not joined its cluster, so that it would change only its own keys.
+    pub(super) async fn read(client: &Client, without_missing: bool) -> anyhow::Result<Self> {
+        let status = client.status().await?;
+        let mut roster = Self {
+            left_after: agent_time(client, status.uptime_s).await? - RESTART_TIME,
+            expected: BTreeSet::new(),
+            skipped: BTreeSet::new(),
+        };
+        let absent = roster.refresh(client).await?;
+        if without_missing {
+            roster.skip(absent);
+            return Ok(roster);
+        }
+        if status.unanswered > 0 && roster.expected.len() == 1 {
+            bail!(
+                "{} is alone and no seed answers, so only its own keys would change (wait until it has joined, or add --without-missing)",
+                status.name
+            );
+        }
+        Ok(roster)
+    }
+
+    /// Stops expecting these members while they are not up.
+    pub(super) fn skip(&mut self, names: Vec<String>) {
+        self.skipped.extend(names);
+    }
+
+    /// Fails if an expected member is not up. It may still use a key that the others are about to reject.
+    pub(super) async fn expect_all_up(&mut self, client: &Client) -> anyhow::Result<()> {
+        let absent = self.refresh(client).await?;
+        if absent.is_empty() {
+            return Ok(());
+        }
+        bail!(
+            "these members are down or have just left, and may only be partitioned or restarting: {} ({MISSING_ADVICE})",
+            names(&absent)
+        );
+    }
+
+    /// Adds a row without keys for each expected member that `rows` lacks.
+    pub(super) async fn complete(
+        &mut self,
+        client: &Client,
+        mut rows: Vec<MemberKeysRow>,
+    ) -> Result<Vec<MemberKeysRow>, ClientError> {
+        self.refresh(client).await?;
+        let mut unasked = &self.expected - &self.skipped;
+        for row in &rows {
+            unasked.remove(&row.name);
+            self.expected.insert(row.name.clone());
+        }
+        for name in unasked {
+            rows.push(MemberKeysRow { name, keys: None, saved: false });
+        }
+        Ok(rows)
+    }
+
+    /// Updates the expected members from the member list. Returns those that are not up and not skipped.
+    async fn refresh(&mut self, client: &Client) -> Result<Vec<String>, ClientError> {
+        let mut absent = Vec::new();
+        for member in client.members().await? {
+            let name = member.name.to_string();
+            if !self.is_expected(&member) {
+                self.expected.remove(&name);
+                continue;
+            }
+            if !member.state.is_up() && !self.skipped.contains(&name) {
+                absent.push(name.clone());
+            }
+            self.expected.insert(name);
+        }
+        Ok(absent)
+    }
+
+    fn is_expected(&self, member: &Member) -> bool {
+        if member.state != MemberState::Left {
+            return true;
+        }
+        !member.is_forgotten && member.since >= self.left_after
+    }
+}
+
+/// Returns the current time on the scale of `Member::since`.
+///
+/// The agent counts from the system time at its start, so its scale differs from the system time
+/// after the clock has been stepped.
+async fn agent_time(client: &Client, uptime_s: u64) -> anyhow::Result<SystemTime> {
+    let members = client.members().await?;
+    let local = members.iter().find(|member| member.is_local);
+    let started = local.context("the agent does not list itself")?.since;
+    Ok(started + Duration::from_secs(uptime_s))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn member_that_left_long_ago_is_not_expected() {
+        let left_after = SystemTime::UNIX_EPOCH + Duration::from_secs(5);
+        let roster = Roster { left_after, expected: BTreeSet::new(), skipped: BTreeSet::new() };
+        for (state, since_millis, is_expected) in [
+            (MemberState::Left, 4_000, false),
+            (MemberState::Left, 6_000, true),
+            (MemberState::Down, 4_000, true),
+        ] {
+            let mut member = Member::started("n2@host", since_millis);
+            member.state = state;
+            assert_eq!(roster.is_expected(&member), is_expected, "{state} at {since_millis} ms");
+        }
+    }
+}

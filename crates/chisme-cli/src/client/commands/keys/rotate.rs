@@ -1,0 +1,138 @@
+//! `chisme keys rotate`: changes the cookie of all members while the cluster runs.
+//!
+//! First all members accept the new key, then they seal with it, and then they reject all others. Each step waits for the
+//! one before, because members must always understand each other.
+
+use std::path::Path;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Context, bail};
+use chisme_terminal::{UsageError, complain, out};
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::roster::{MISSING_ADVICE, Roster};
+use super::steps::{
+    NEED_COOKIE, PAUSE, Silent, expect_no_refusal, names, report_away, seal_until_saved, take_step,
+    warn_of_silent, warn_of_unsaved, without, wrong,
+};
+use crate::api::wire::{KeyStep, MemberKeysRow};
+use crate::client::connection::Client;
+use crate::config::cookie::sources::{self, CookieText};
+
+/// What to do about members that are missing after the others have switched to the new key.
+const LOCKED_OUT_ADVICE: &str = "the other members use the new cookie now, so a member that starts with the old one is locked out. Give each missing member the new cookie, from --cookie-file or from the cookie file of this agent, and restart it. Then run `chisme keys revoke --others`";
+
+/// A change from the old key to a new one.
+struct Rotation {
+    client: Client,
+    /// The id of the new key.
+    key: String,
+    /// How long each step may take.
+    timeout: Duration,
+    /// Whether the next step follows even if members have not confirmed this one.
+    without_missing: bool,
+    /// The members that must confirm each step.
+    roster: Roster,
+}
+
+/// `chisme keys rotate`
+pub(crate) async fn rotate(
+    client: Client,
+    file: Option<&Path>,
+    timeout: Duration,
+    without_missing: bool,
+) -> anyhow::Result<ExitCode> {
+    let cookie = match file {
+        Some(file) => Some(read_cookie(file)?),
+        None => None,
+    };
+    let roster = Roster::read(&client, without_missing).await?;
+    let before = client.keys().await?;
+    let own = client.status().await?.name;
+    let has_saved_own = before.iter().any(|row| row.name == own && row.saved);
+    if file.is_none() && !has_saved_own {
+        bail!(
+            "{own} has not saved its present cookie, so it could not save a new one: run `chisme cookie --output new-cookie`, then `chisme keys rotate --cookie-file new-cookie`, and start it with that cookie from then on"
+        );
+    }
+    warn_of_silent(&before);
+
+    let added = client.add_key(cookie).await.map_err(wrong)?;
+    let timeout = timeout.min(crate::client::commands::LONGEST_WAIT);
+    let key = added.key;
+    let mut rotation = Rotation { client, key, timeout, without_missing, roster };
+    expect_no_refusal(&added.members, &rotation.key, KeyStep::Accept)?;
+    rotation.until_taken(KeyStep::Accept).await.context("the old key stays in use")?;
+    rotation.until_taken(KeyStep::Seal).await?;
+    let unsaved = seal_until_saved(&rotation.client, &before, &rotation.key).await?;
+    if file.is_none() && unsaved.contains(&own) {
+        bail!(
+            "{}: {own} has not saved the new cookie, so no file has it for sure. All keys stay accepted: look at the log of {own}, then repeat the command",
+            rotation.key
+        );
+    }
+    rotation.until_taken(KeyStep::Only).await?;
+    warn_of_unsaved(&unsaved);
+    report_away(&rotation.client, NEED_COOKIE).await?;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Reads a new cookie, and warns if it is weak. The members get a key that is derived from it, so they cannot tell.
+fn read_cookie(file: &Path) -> Result<CookieText, UsageError> {
+    let (found, text) = sources::new_from(file)?;
+    if let Some(warning) = sources::weakness(&found) {
+        complain(&format!("warning: {warning}"));
+    }
+    Ok(text)
+}
+
+impl Rotation {
+    /// Asks all members to take a step until they have confirmed it.
+    async fn until_taken(&mut self, step: KeyStep) -> anyhow::Result<()> {
+        let what = match step {
+            KeyStep::Accept => "accept the new key",
+            KeyStep::Seal => "seal with the new key",
+            KeyStep::Only => "reject all other keys",
+        };
+        let end = Instant::now() + self.timeout;
+        let mut members = self.ask(step).await?;
+        let mut printed = String::new();
+        loop {
+            let missing = without(&members, step, &self.key, Silent::Counted);
+            let all = members.len();
+            if missing.is_empty() {
+                out(&format!("{}: all {all} members {what}\n", self.key))?;
+                return Ok(());
+            }
+            let done = all - missing.len();
+            let listed = names(&missing);
+            let state = format!("{}: {done} of {all} members {what}; missing: {listed}", self.key);
+            if Instant::now() >= end {
+                if self.without_missing {
+                    complain(&format!("{state} (going on without them)"));
+                    self.roster.skip(missing);
+                    return Ok(());
+                }
+                let advice =
+                    if step == KeyStep::Accept { MISSING_ADVICE } else { LOCKED_OUT_ADVICE };
+                bail!("{state} ({advice})");
+            }
+            if printed != state {
+                complain(&state);
+                printed = state;
+            }
+            sleep(PAUSE).await;
+            // The agent waits for silent members, perhaps beyond the end.
+            if let Ok(answer) = timeout_at(end, self.ask(step)).await {
+                members = answer?;
+            }
+        }
+    }
+
+    /// Asks all members to take a step. Returns the expected members with their keys.
+    async fn ask(&mut self, step: KeyStep) -> anyhow::Result<Vec<MemberKeysRow>> {
+        let members = take_step(&self.client, &self.key, step).await?;
+        Ok(self.roster.complete(&self.client, members).await?)
+    }
+}

@@ -1,0 +1,98 @@
+//! `chisme publish` and `chisme subscribe`.
+
+use std::process::{ExitCode, Stdio};
+use std::time::Duration;
+
+use anyhow::Context;
+use chisme_terminal::{complain, out, visible};
+use tokio::io::AsyncWriteExt;
+use tokio::time::sleep;
+
+use super::{changed, reader_gone};
+use crate::api::wire::{MessageEvent, MessageLine, PublishRequest};
+use crate::client::connection::{Client, ClientError};
+use crate::config::flags::SubscribeArgs;
+use crate::config::secret_variables;
+
+/// How long `subscribe` waits before it looks again for an agent that has stopped.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// `chisme publish`
+pub(crate) async fn publish(
+    agent: &Client,
+    topic: &str,
+    mut message: PublishRequest,
+) -> anyhow::Result<ExitCode> {
+    if message.data == "-" {
+        message.data = std::io::read_to_string(std::io::stdin()).context("cannot read stdin")?;
+    }
+    changed(agent.publish(topic, &message).await)
+}
+
+/// `chisme subscribe`
+pub(crate) async fn subscribe(agent: &Client, args: &SubscribeArgs) -> anyhow::Result<ExitCode> {
+    tokio::select! {
+        ended = follow(agent, args) => ended,
+        () = reader_gone() => Ok(ExitCode::SUCCESS),
+    }
+}
+
+/// Follows the messages until an error occurs. After a restart of the agent, or if a slow command has cost the connection, goes on
+/// after the last message.
+async fn follow(agent: &Client, args: &SubscribeArgs) -> anyhow::Result<ExitCode> {
+    // The command may keep old values from an earlier run. So its first event is `missed`.
+    let known = args.exec.as_ref().map(|_| "start".to_owned());
+    let mut messages = agent.messages(&args.topic, known).await?;
+    loop {
+        while let Some(line) = messages.read::<MessageLine>().await? {
+            handle(args, &line).await?;
+        }
+        messages = loop {
+            match agent.messages(&args.topic, messages.last_id.clone()).await {
+                Ok(messages) => break messages,
+                Err(ClientError::NoAgent { .. } | ClientError::Answer(_)) => sleep(PAUSE).await,
+                Err(error) => return Err(error.into()),
+            }
+        };
+    }
+}
+
+async fn handle(args: &SubscribeArgs, line: &MessageLine) -> anyhow::Result<()> {
+    if let Some(command) = &args.exec {
+        run(command, &args.topic, line).await
+    } else if args.json {
+        out(&format!("{}\n", serde_json::to_string(line)?))
+    } else {
+        print(line)
+    }
+}
+
+fn print(line: &MessageLine) -> anyhow::Result<()> {
+    let from = line.from.as_deref().unwrap_or("some members");
+    match line.event {
+        MessageEvent::Missed => complain(&format!("messages of {from} are missing")),
+        MessageEvent::Message => {
+            out(&format!("{from} {}\n", visible(line.data.as_deref().unwrap_or_default())))?;
+        }
+    }
+    Ok(())
+}
+
+/// Runs a command with the message on its standard input, and waits for its end. So messages keep their order.
+async fn run(command: &str, topic: &str, line: &MessageLine) -> anyhow::Result<()> {
+    let mut shell = tokio::process::Command::new("sh");
+    secret_variables::remove_secrets(shell.as_std_mut());
+    shell.args(["-c", command]).stdin(Stdio::piped()).kill_on_drop(true);
+    shell.env("CHISME_EVENT", line.event.as_str()).env("CHISME_TOPIC", topic);
+    shell.env("CHISME_FROM", line.from.as_deref().unwrap_or_default());
+    let mut shell = shell.spawn().context("cannot start a shell")?;
+    if let Some(mut stdin) = shell.stdin.take() {
+        // The command may end without reading.
+        _ = stdin.write_all(line.data.as_deref().unwrap_or_default().as_bytes()).await;
+    }
+    let status = shell.wait().await?;
+    if !status.success() {
+        complain(&format!("{command}: {status}"));
+    }
+    Ok(())
+}

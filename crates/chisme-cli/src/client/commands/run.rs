@@ -1,0 +1,119 @@
+//! `chisme run`: runs a program, and keeps its service registered while the program works.
+
+use std::os::unix::process::CommandExt;
+use std::process::{Command, ExitCode};
+use std::time::Duration;
+
+use anyhow::Context;
+use chisme::{ServiceStatus, in_background};
+use rustix::process::{Pid, Signal, getpid, kill_process};
+use signal_hook::iterator::SignalsInfo;
+use signal_hook::iterator::exfiltrator::WithOrigin;
+use tokio::sync::mpsc;
+use tokio::time::sleep;
+
+use super::unique;
+use crate::agent::checks::probe::{Check, CheckPlan};
+use crate::api::wire::Offer;
+use crate::client::lease::{LEASE, Registration, validate};
+use crate::config::flags::{RunArgs, Target};
+use crate::config::secret_variables;
+use crate::process::pid1::wait_for;
+use crate::process::supervisor::{ENDING, FORWARDED, forwarded, has_terminal};
+
+/// How long the program still gets requests after the service drains. Meanwhile the other members learn of it.
+const DRAIN: Duration = Duration::from_millis(500);
+
+/// A process that signals a whole group may send the signal to this one again. Those within this time count as one.
+const REPEATS: Duration = Duration::from_millis(50);
+
+/// The maximum number of signals that wait.
+const MAX_SIGNALS: usize = 16;
+
+/// `chisme run`
+pub(crate) async fn run(args: &RunArgs, target: &Target) -> anyhow::Result<ExitCode> {
+    let (name, port) = &args.service;
+    let check = match args.check.plan() {
+        Some(check) => check,
+        None => CheckPlan::from(Check::Tcp(format!("127.0.0.1:{port}"))),
+    };
+    let offer = Offer {
+        port: *port,
+        version: args.version.clone(),
+        status: ServiceStatus::Running,
+        weight: 1,
+        metadata: unique(args.meta.clone())?,
+        ttl: Some(LEASE),
+        check: Some(check),
+    };
+    validate(name, &offer)?;
+
+    let signals = listen()?;
+    let guard = start_guard(&args.command)?;
+    let registration = Registration::new(name, &offer, target);
+    let status = tokio::select! {
+        // As process 1 of a container, this also collects orphans.
+        status = in_background(move || wait_for(guard)) => status,
+        never = pass_on(signals, guard, &registration) => match never {},
+        never = registration.keep() => match never {},
+    };
+    registration.end().await;
+    Ok(ExitCode::from(status))
+}
+
+/// Starts the program below a guard, which ends it if this process is killed. Returns the guard.
+fn start_guard(program: &[String]) -> anyhow::Result<Pid> {
+    let this = std::env::current_exe().context("cannot find the program chisme")?;
+    let mut guard = Command::new(this);
+    secret_variables::remove_secrets(&mut guard);
+    guard.args(["guard", &std::process::id().to_string(), "--"]).args(program);
+    if !has_terminal(Some(getpid())) {
+        // A signal that kills the group of this process must not kill the guard.
+        guard.process_group(0);
+    }
+    let guard = guard.spawn().context("cannot start a process")?;
+    Pid::from_raw(guard.id().cast_signed()).context("the process has no id")
+}
+
+/// Passes signals on to the program. If one asks it to end, the service drains before.
+async fn pass_on(
+    mut signals: mpsc::Receiver<Signal>,
+    guard: Pid,
+    registration: &Registration<'_>,
+) -> std::convert::Infallible {
+    let mut is_draining = false;
+    while let Some(signal) = signals.recv().await {
+        if ENDING.contains(&signal) && !is_draining {
+            is_draining = true;
+            let has_drained = registration.drain().await;
+            sleep(if has_drained { DRAIN } else { REPEATS }).await;
+            while let Ok(other) = signals.try_recv() {
+                if other != signal {
+                    _ = kill_process(guard, other);
+                }
+            }
+        }
+        // The program may have ended meanwhile.
+        _ = kill_process(guard, signal);
+    }
+    std::future::pending().await
+}
+
+/// Returns the signals that the program does not get by itself.
+fn listen() -> anyhow::Result<mpsc::Receiver<Signal>> {
+    let (sender, signals) = mpsc::channel(MAX_SIGNALS);
+    let mut received = SignalsInfo::<WithOrigin>::new(forwarded())?;
+    let has_terminal = has_terminal(Some(getpid()));
+    std::thread::spawn(move || {
+        for origin in received.forever() {
+            // Ctrl-C has no sender. The terminal sends it to the program as well, if that is in the foreground.
+            if origin.process.is_none() && has_terminal {
+                continue;
+            }
+            if let Some(signal) = FORWARDED.into_iter().find(|one| one.as_raw() == origin.signal) {
+                _ = sender.blocking_send(signal);
+            }
+        }
+    });
+    Ok(signals)
+}

@@ -1,0 +1,199 @@
+//! `chisme status`: prints the status of the agent as text.
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use chisme_terminal::out;
+
+use super::keys::steps;
+use crate::agent::notices::{UNENCRYPTED_HINT, WRONG_KEY_HINT};
+use crate::api::wire::{SeedRow, StatusReport};
+use crate::client::connection::Client;
+
+/// `chisme status`
+pub(crate) async fn status(agent: &Client, json: bool) -> anyhow::Result<ExitCode> {
+    let report = agent.status().await?;
+    if json {
+        out(&format!("{}\n", serde_json::to_string_pretty(&report)?))?;
+    } else {
+        out(&text(&report, agent.socket()))?;
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Returns the report with a topic at the start of each line.
+fn text(report: &StatusReport, socket: &Path) -> String {
+    let mut lines: Vec<(&str, String)> = Vec::new();
+    let name = format!("{} (pid {}, session {})", report.name, report.pid, report.session);
+    lines.push(("node", name));
+    lines.push(("socket", socket.display().to_string()));
+    lines.push(("cluster", report.cluster.clone()));
+    lines.push(("cookie", format!("from {}", report.cookie)));
+    lines.push(("encrypt", report.encrypt.clone()));
+    for key in &report.keys {
+        lines.push(("key", steps::describe(key)));
+    }
+    lines.push(("version", report.version.clone()));
+    let uptime = humantime::format_duration(Duration::from_secs(report.uptime_s));
+    lines.push(("up for", uptime.to_string()));
+    lines.push(("listens at", join(&report.bound)));
+    let advertised = join(&report.advertised);
+    let advertised = if advertised.is_empty() { "nothing yet".to_owned() } else { advertised };
+    lines.push(("advertises", advertised));
+    let members = format!(
+        "{} up (itself included, {} suspected), {} down, {} left",
+        report.up, report.health.suspected, report.down, report.left
+    );
+    lines.push(("members", members));
+    if report.seeds.is_empty() {
+        lines.push(("seeds", "none".to_owned()));
+    }
+    for seed in &report.seeds {
+        lines.push(("seed", seed_text(seed, report)));
+    }
+    for problem in &report.problems {
+        lines.push(("problem", problem.clone()));
+    }
+    for (reason, count) in &report.rejections {
+        let mut text = format!("{count} datagrams: {reason}");
+        match reason.as_str() {
+            "unknown_key" | "bad_tag" => text += &format!(" ({WRONG_KEY_HINT})"),
+            "unencrypted" => text += &format!(" ({UNENCRYPTED_HINT})"),
+            _ => {}
+        }
+        lines.push(("rejected", text));
+    }
+    for notice in &report.notices {
+        let mut text = format!("{} {}", notice.at, notice.text);
+        if notice.count > 1 {
+            text += &format!(" (× {})", notice.count);
+        }
+        lines.push(("notice", text));
+    }
+    let traffic = format!(
+        "{} datagrams ({} bytes) out, {} ({} bytes) in",
+        counter(report, "datagrams_sent"),
+        counter(report, "bytes_sent"),
+        counter(report, "datagrams_received"),
+        counter(report, "bytes_received")
+    );
+    lines.push(("traffic", traffic));
+
+    let mut text = String::new();
+    for (topic, line) in lines {
+        text += &format!("{topic:<12} {line}\n");
+    }
+    text
+}
+
+fn seed_text(seed: &SeedRow, report: &StatusReport) -> String {
+    let mut text = format!("{}: {}", seed.source, seed.detail);
+    if !seed.contacts.is_empty() {
+        text += &format!(" [{}]", join(&seed.contacts));
+    }
+    text += &format!(" (from {})", report.seeds_from);
+    if let Some(at) = &seed.answered {
+        text += &format!("; last answered at {at}");
+    } else if !seed.contacts.is_empty() {
+        let is_own = seed.contacts.iter().all(|addr| leads_back(*addr, report));
+        text += if is_own { "; this node itself" } else { "; no node has answered there" };
+    }
+    text
+}
+
+/// Returns whether the agent itself listens at an address.
+fn leads_back(addr: SocketAddr, report: &StatusReport) -> bool {
+    if report.bound.contains(&addr) || report.advertised.contains(&addr) {
+        return true;
+    }
+    let has_all = |bound: &SocketAddr| bound.ip().is_unspecified() && bound.port() == addr.port();
+    addr.ip().is_loopback() && report.bound.iter().any(has_all)
+}
+
+fn join(addrs: &[SocketAddr]) -> String {
+    addrs.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
+}
+
+fn counter(report: &StatusReport, name: &str) -> u64 {
+    report.counters.get(name).copied().unwrap_or(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+    use crate::api::wire::{EventKind, KeyRow, Notice};
+
+    #[test]
+    fn status_names_likely_reason_of_rejection() {
+        let mut report = StatusReport {
+            name: "n1@a".to_owned(),
+            cluster: "default".to_owned(),
+            pid: 7,
+            session: "1".to_owned(),
+            version: "0.1.0".to_owned(),
+            uptime_s: 61,
+            bound: vec![([0, 0, 0, 0], 4747).into()],
+            advertised: Vec::new(),
+            cookie: "--cookie".to_owned(),
+            encrypt: "true".to_owned(),
+            keys: vec![
+                KeyRow {
+                    key: "8157f998".to_owned(),
+                    cookie: "--cookie".to_owned(),
+                    seals: true,
+                    encrypts: true,
+                    last_used: None,
+                },
+                KeyRow {
+                    key: "0a1b2c3d".to_owned(),
+                    cookie: "an earlier --cookie".to_owned(),
+                    seals: false,
+                    encrypts: false,
+                    last_used: Some("2026-11-23T15:00:00.000Z".to_owned()),
+                },
+            ],
+            health: chisme::Health::default(),
+            up: 2,
+            down: 1,
+            left: 0,
+            seeds_from: "the default".to_owned(),
+            seeds: vec![SeedRow {
+                source: "malla.local".to_owned(),
+                last: "no_such_name".to_owned(),
+                detail: "no such name".to_owned(),
+                at: None,
+                contacts: vec![([10, 0, 0, 9], 4747).into()],
+                answered: None,
+            }],
+            unanswered: 0,
+            rejections: BTreeMap::from([("unknown_key".to_owned(), 12)]),
+            problems: Vec::new(),
+            notices: vec![Notice {
+                at: "2026-11-23T15:00:00.000Z".to_owned(),
+                kind: EventKind::Refused,
+                text: "refused 10.0.0.7:4747: why".to_owned(),
+                count: 2,
+            }],
+            counters: BTreeMap::from([("datagrams_sent".to_owned(), 5)]),
+        };
+        let socket = Path::new("/run/chisme/n1@a.sock");
+        let shown = text(&report, socket);
+        for part in [
+            "12 datagrams: unknown_key (different cookie or cluster name?)",
+            "malla.local: no such name [10.0.0.9:4747] (from the default); no node has answered",
+            "8157f998 (--cookie) encrypts and opens datagrams; it has opened none yet",
+            "0a1b2c3d (an earlier --cookie) opens datagrams until `chisme keys revoke 0a1b2c3d`",
+            "2 up (itself included, 0 suspected), 1 down, 0 left",
+            "refused 10.0.0.7:4747: why (× 2)",
+            "5 datagrams",
+        ] {
+            assert!(shown.contains(part), "{part} is missing in\n{shown}");
+        }
+        report.seeds[0].contacts = vec![([127, 0, 0, 1], 4747).into()];
+        assert!(text(&report, socket).contains("; this node itself"));
+    }
+}

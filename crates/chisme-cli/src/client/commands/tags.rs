@@ -1,0 +1,52 @@
+//! `chisme tags`: lists and changes the tags of the agent's node.
+
+use std::process::ExitCode;
+
+use chisme_terminal::{UsageError, out, visible};
+
+use super::{changed, unique};
+use crate::api::wire::TagChanges;
+use crate::client::connection::Client;
+
+/// `chisme tags set`
+pub(crate) async fn set(
+    agent: &Client,
+    tags: Vec<(String, String)>,
+    replace: bool,
+) -> anyhow::Result<ExitCode> {
+    let tags = unique(tags)?;
+    if replace {
+        return changed(agent.set_tags(&tags).await);
+    }
+    let changes: TagChanges = tags.into_iter().map(|(key, value)| (key, Some(value))).collect();
+    changed(agent.change_tags(&changes).await)
+}
+
+/// `chisme tags unset`. A key that does not exist is a usage error.
+pub(crate) async fn unset(agent: &Client, keys: &[String]) -> anyhow::Result<ExitCode> {
+    let tags = agent.tags().await?;
+    let mut changes = TagChanges::new();
+    for key in keys {
+        if !tags.contains_key(key) {
+            let there: Vec<&str> = tags.keys().map(String::as_str).collect();
+            let there = if there.is_empty() { "no tags".to_owned() } else { there.join(", ") };
+            let error = format!("KEY: there is no tag {key:?}; the agent has {there}");
+            return Err(UsageError::new(error).into());
+        }
+        changes.insert(key.clone(), None);
+    }
+    changed(agent.change_tags(&changes).await)
+}
+
+/// `chisme tags list`
+pub(crate) async fn list(agent: &Client, json: bool) -> anyhow::Result<ExitCode> {
+    let tags = agent.tags().await?;
+    if json {
+        out(&format!("{}\n", serde_json::to_string(&tags)?))?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    for (key, value) in &tags {
+        out(&format!("{}\n", visible(&format!("{key}={value}"))))?;
+    }
+    Ok(ExitCode::SUCCESS)
+}

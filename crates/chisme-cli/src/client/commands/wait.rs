@@ -1,0 +1,50 @@
+//! `chisme wait`: waits until the cluster is as a script needs it.
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use chisme_terminal::complain;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::client;
+use crate::config::flags::{Target, WaitArgs};
+
+/// How often the agent is asked.
+const PERIOD: Duration = Duration::from_millis(200);
+
+/// `chisme wait`: exit status 1 if the time is up.
+pub(crate) async fn wait(args: &WaitArgs, target: &Target) -> anyhow::Result<ExitCode> {
+    let end = Instant::now() + args.timeout.min(super::LONGEST_WAIT);
+    let mut problem = "the agent does not answer".to_owned();
+    loop {
+        match timeout_at(end, missing(args, target)).await {
+            Ok(Ok(missing)) if missing.is_empty() => return Ok(ExitCode::SUCCESS),
+            Ok(Ok(missing)) => problem = missing.join("; "),
+            // The agent may start later than this command.
+            Ok(Err(error)) => problem = format!("{error:#}"),
+            Err(_) => {}
+        }
+        if Instant::now() >= end {
+            complain(&format!("after {}: {problem}", humantime::format_duration(args.timeout)));
+            return Ok(ExitCode::FAILURE);
+        }
+        sleep(PERIOD).await;
+    }
+}
+
+/// Returns what the cluster still lacks, as text.
+async fn missing(args: &WaitArgs, target: &Target) -> anyhow::Result<Vec<String>> {
+    let agent = client(target)?;
+    let mut missing = Vec::new();
+    let members = agent.members().await?;
+    let up = members.iter().filter(|member| member.state.is_up()).count();
+    if up < args.members {
+        missing.push(format!("{up} of {} members are up", args.members));
+    }
+    for service in &args.service {
+        if agent.instances(service).await?.is_empty() {
+            missing.push(format!("no instance of {service} is running"));
+        }
+    }
+    Ok(missing)
+}

@@ -1,0 +1,229 @@
+//! `chisme watch`: shows members, services and the latest events on a terminal, as they change.
+
+use std::collections::VecDeque;
+use std::io::{Read, stdin};
+use std::process::ExitCode;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use anyhow::bail;
+use chisme::{Instance, Member, MemberState};
+use chisme_terminal::{UsageError, out, stdout_has_colours, stdout_is_live, visible};
+use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout_at};
+
+use super::members::{self, age};
+use super::services;
+use crate::api::wire::{EventLine, StatusReport};
+use crate::client::colours;
+use crate::client::connection::{Client, ClientError, EventStream};
+use crate::process::interrupt::interrupted;
+
+/// Changes within this time are shown together.
+const CALM: Duration = Duration::from_millis(50);
+
+/// How often the ages are updated.
+const TICK: Duration = Duration::from_secs(1);
+
+/// The maximum number of events that are kept for the screen.
+const MAX_EVENTS: usize = 100;
+
+/// The height that is used if the terminal does not report its own.
+const DEFAULT_HEIGHT: usize = 24;
+
+/// Switches to the other page of the terminal, so that what was there returns at the end.
+const OPEN: &str = "\x1b[?1049h";
+/// Returns to the first page.
+const CLOSE: &str = "\x1b[?1049l";
+
+/// Clears the terminal, moves the cursor to the upper left corner, and stops wrapping lines.
+const BEGIN: &str = "\x1b[2J\x1b[H\x1b[?7l";
+/// Wraps lines again.
+const END: &str = "\x1b[?7h";
+
+/// The answers of the agent that the screen shows.
+struct Picture {
+    status: StatusReport,
+    members: Vec<Member>,
+    services: Vec<Instance>,
+}
+
+/// `chisme watch`
+pub(crate) async fn watch(agent: &Client) -> anyhow::Result<ExitCode> {
+    if !stdout_is_live() {
+        return Err(UsageError::new(
+            "`chisme watch` needs a terminal: use `chisme events --json` or `chisme members --json`",
+        )
+        .into());
+    }
+    let interrupted = interrupted()?;
+    let _keyboard = Keyboard::open();
+    out(OPEN)?;
+    let ended = tokio::select! {
+        ended = show(agent) => ended,
+        status = interrupted => Ok(ExitCode::from(status)),
+        () = q_pressed() => Ok(ExitCode::SUCCESS),
+    };
+    out(CLOSE)?;
+    ended
+}
+
+/// The keyboard of the terminal, which sends each key at once and does not show it. Drop it to restore the settings.
+struct Keyboard {
+    before: Termios,
+}
+
+impl Keyboard {
+    /// Returns none if stdin is no terminal.
+    fn open() -> Option<Self> {
+        let before = tcgetattr(stdin()).ok()?;
+        let mut settings = before.clone();
+        settings.local_modes.remove(LocalModes::ICANON | LocalModes::ECHO);
+        tcsetattr(stdin(), OptionalActions::Now, &settings).ok()?;
+        Some(Self { before })
+    }
+}
+
+impl Drop for Keyboard {
+    fn drop(&mut self) {
+        // The terminal may be closed.
+        _ = tcsetattr(stdin(), OptionalActions::Now, &self.before);
+    }
+}
+
+/// Waits until the user presses `q`.
+async fn q_pressed() {
+    let (sender, pressed) = oneshot::channel();
+    // Not a blocking thread of the runtime: the runtime would wait for it when the command ends.
+    std::thread::spawn(move || {
+        for key in stdin().lock().bytes().map_while(Result::ok) {
+            if key == b'q' {
+                // The command may have ended already.
+                _ = sender.send(());
+                return;
+            }
+        }
+    });
+    if pressed.await.is_err() {
+        std::future::pending().await
+    }
+}
+
+/// Draws the screen again and again until the agent stops.
+async fn show(agent: &Client) -> anyhow::Result<ExitCode> {
+    let mut events = agent.events_after(MAX_EVENTS).await?;
+    let mut latest = VecDeque::new();
+    loop {
+        let Some(new_events) = next_events(&mut events, TICK).await? else { bail!(super::STOPPED) };
+        for event in new_events {
+            latest.push_front(event);
+        }
+        latest.truncate(MAX_EVENTS);
+        let picture = match fetch(agent).await {
+            Err(ClientError::NoAgent { .. }) => bail!(super::STOPPED),
+            picture => picture?,
+        };
+        let height = match tcgetwinsize(std::io::stdout()) {
+            Ok(size) if size.ws_row > 0 => usize::from(size.ws_row),
+            _ => DEFAULT_HEIGHT,
+        };
+        let lines = lines(&picture, &latest, height, stdout_has_colours());
+        out(&format!("{BEGIN}{}{END}", lines.join("\n")))?;
+    }
+}
+
+/// Waits for events, at most for `patience`, and returns those that come together. None if the agent has stopped.
+pub(super) async fn next_events(
+    events: &mut EventStream,
+    patience: Duration,
+) -> Result<Option<Vec<EventLine>>, ClientError> {
+    let mut new_events = Vec::new();
+    let mut end = Instant::now() + patience;
+    while let Ok(event) = timeout_at(end, events.next()).await {
+        let Some(event) = event? else { return Ok(None) };
+        if new_events.is_empty() {
+            end = end.min(Instant::now() + CALM);
+        }
+        new_events.push(event);
+    }
+    Ok(Some(new_events))
+}
+
+async fn fetch(agent: &Client) -> Result<Picture, ClientError> {
+    let (status, mut members, services) =
+        tokio::try_join!(agent.status(), agent.members(), agent.services())?;
+    // Those that need attention come first, in case that there is no room for all.
+    members.sort_by_key(|member| match member.state {
+        MemberState::Suspect | MemberState::Down => 0,
+        MemberState::Alive => 1,
+        _ => 2,
+    });
+    Ok(Picture { status, members, services })
+}
+
+/// Returns the lines of the screen. Members get up to half of it, services up to a quarter, and events the rest.
+fn lines(
+    picture: &Picture,
+    latest: &VecDeque<EventLine>,
+    height: usize,
+    has_colours: bool,
+) -> Vec<String> {
+    let now = SystemTime::now();
+    let status = &picture.status;
+    let mut lines = vec![format!(
+        "{} in cluster {}: {} up, {} suspected, {} down, {} left (q ends this)",
+        status.name, status.cluster, status.up, status.health.suspected, status.down, status.left
+    )];
+    for problem in &status.problems {
+        lines.push(visible(problem));
+    }
+    lines.push(String::new());
+    add_table(&mut lines, &members::table(&picture.members, now, has_colours), height / 2);
+    if !picture.services.is_empty() {
+        lines.push(String::new());
+        add_table(&mut lines, &services::table(&picture.services, has_colours), height / 4);
+    }
+    lines.push(String::new());
+    for event in latest {
+        if lines.len() >= height {
+            break;
+        }
+        let at = UNIX_EPOCH + Duration::from_nanos(event.t);
+        let about = event.peer.as_ref().or(event.detail.as_ref());
+        lines.push(format!(
+            "{:>8} ago  {} {}",
+            age(now.duration_since(at).unwrap_or_default()),
+            colours::event(&event.event, has_colours),
+            visible(about.map_or("", String::as_str))
+        ));
+    }
+    lines.truncate(height);
+    lines
+}
+
+/// Adds the first lines of a table, and the number of rows for which there is no room.
+fn add_table(lines: &mut Vec<String>, table: &str, most: usize) {
+    let rows: Vec<&str> = table.lines().collect();
+    if rows.len() <= most {
+        lines.extend(rows.into_iter().map(str::to_owned));
+        return;
+    }
+    let shown = most.saturating_sub(1);
+    lines.extend(rows[..shown].iter().map(|row| (*row).to_owned()));
+    lines.push(format!("... and {} more", rows.len() - shown));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_table_leaves_room_for_others() {
+        let mut lines = Vec::new();
+        add_table(&mut lines, "NAME\na\nb\nc", 4);
+        assert_eq!(lines, ["NAME", "a", "b", "c"]);
+        lines.clear();
+        add_table(&mut lines, "NAME\na\nb\nc\nd", 3);
+        assert_eq!(lines, ["NAME", "a", "... and 3 more"]);
+    }
+}

@@ -1,0 +1,470 @@
+//! A client of the API: sends requests to a running agent over its Unix socket.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use bytes::Bytes;
+use chisme::seed::Seed;
+use chisme::{Instance, Member, NodeName};
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::body::Incoming;
+use hyper::http::request;
+use hyper::{Method, Request, StatusCode};
+use hyper_util::rt::TokioIo;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::net::UnixStream;
+
+use crate::api::wire::{
+    AddedKey, BlockRequest, ConnectAnswer, ConnectRequest, EventLine, ForgetRequest, KeyStep,
+    MemberKeysRow, NewKey, Offer, PingAnswer, PingRequest, Problem, PublishRequest, StatusChange,
+    StatusReport, TagChanges,
+};
+use crate::config::cookie::sources::CookieText;
+
+/// The timeout of a request. It is longer than the agent's own limit for an answer.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+/// The maximum size of an answer, and of one event, in bytes: 65,536 members of 1 KiB each, with their tags and
+/// services.
+const MAX_ANSWER_BYTES: usize = 64 * 1024 * 1024;
+
+/// A client for one control socket. Each request opens a new connection.
+#[derive(Clone, Debug)]
+pub(crate) struct Client {
+    socket: PathBuf,
+}
+
+/// Why a request failed.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub(crate) enum ClientError {
+    /// No process listens on the socket.
+    #[error("no agent answers at {}: {source}", .socket.display())]
+    NoAgent {
+        /// The control socket.
+        socket: PathBuf,
+        /// The error of the system.
+        source: io::Error,
+    },
+    /// The agent accepted the connection but did not answer in time.
+    #[error("the agent at {} did not answer within {PATIENCE:?}", .socket.display())]
+    Silent {
+        /// The control socket.
+        socket: PathBuf,
+    },
+    /// The agent rejected the request.
+    #[error("{0}")]
+    Refused(String),
+    /// The request itself is invalid.
+    #[error("{0}")]
+    Wrong(String),
+    /// The answer was not valid or was cut short.
+    #[error("the agent's answer cannot be used: {0}")]
+    Answer(String),
+}
+
+impl Client {
+    /// Returns a client for the control socket at `socket`. Sends nothing yet.
+    pub(crate) fn open(socket: impl AsRef<Path>) -> Self {
+        Self { socket: socket.as_ref().to_owned() }
+    }
+
+    /// Returns the control socket.
+    pub(crate) fn socket(&self) -> &Path {
+        &self.socket
+    }
+
+    /// Returns all members: the agent itself, those that are up, and those that are down or have
+    /// left.
+    pub(crate) async fn members(&self) -> Result<Vec<Member>, ClientError> {
+        self.ask(Method::GET, "/v1/members", &()).await
+    }
+
+    /// Returns the services of all members, in any status.
+    pub(crate) async fn services(&self) -> Result<Vec<Instance>, ClientError> {
+        self.ask(Method::GET, "/v1/services", &()).await
+    }
+
+    /// Returns the running instances of a service. `name` must be valid.
+    pub(crate) async fn instances(&self, name: &str) -> Result<Vec<Instance>, ClientError> {
+        self.ask(Method::GET, &format!("/v1/instances/{name}"), &()).await
+    }
+
+    /// Registers a service at the agent's node, or renews the lease of `owner`. `name` must be valid.
+    pub(crate) async fn register(
+        &self,
+        name: &str,
+        offer: &Offer,
+        owner: &str,
+    ) -> Result<(), ClientError> {
+        self.ask(Method::PUT, &service_path(name, Some(owner)), offer).await
+    }
+
+    /// Changes the status of a service of the agent's node. `name` must be valid.
+    pub(crate) async fn set_status(
+        &self,
+        name: &str,
+        change: &StatusChange,
+        owner: Option<&str>,
+    ) -> Result<(), ClientError> {
+        self.ask(Method::PATCH, &service_path(name, owner), change).await
+    }
+
+    /// Deregisters a service of the agent's node. `name` must be valid.
+    pub(crate) async fn deregister(
+        &self,
+        name: &str,
+        owner: Option<&str>,
+    ) -> Result<(), ClientError> {
+        self.ask(Method::DELETE, &service_path(name, owner), &()).await
+    }
+
+    /// Returns the tags of the agent's node.
+    pub(crate) async fn tags(&self) -> Result<BTreeMap<String, String>, ClientError> {
+        self.ask(Method::GET, "/v1/tags", &()).await
+    }
+
+    /// Replaces all tags of the agent's node.
+    pub(crate) async fn set_tags(
+        &self,
+        tags: &BTreeMap<String, String>,
+    ) -> Result<(), ClientError> {
+        self.ask(Method::PUT, "/v1/tags", tags).await
+    }
+
+    /// Changes or removes some tags of the agent's node.
+    pub(crate) async fn change_tags(&self, changes: &TagChanges) -> Result<(), ClientError> {
+        self.ask(Method::PATCH, "/v1/tags", changes).await
+    }
+
+    /// Returns the names of the other nodes that are up.
+    pub(crate) async fn nodes(&self) -> Result<Vec<String>, ClientError> {
+        self.ask(Method::GET, "/v1/nodes", &()).await
+    }
+
+    /// Makes the agent connect to `peer`, which has the format of a seed.
+    pub(crate) async fn connect(&self, peer: &Seed) -> Result<ConnectAnswer, ClientError> {
+        self.ask(Method::POST, "/v1/connect", &ConnectRequest { peer: peer.to_string() }).await
+    }
+
+    /// Makes the agent ping the member `name`.
+    pub(crate) async fn ping(&self, name: &NodeName) -> Result<PingAnswer, ClientError> {
+        self.ask(Method::POST, "/v1/ping", &PingRequest { name: name.to_string() }).await
+    }
+
+    /// Tells all members that this one, which is down, will not return.
+    pub(crate) async fn forget(&self, name: &NodeName) -> Result<(), ClientError> {
+        self.ask(Method::POST, "/v1/forget", &ForgetRequest { name: name.to_string() }).await
+    }
+
+    /// Returns the status of the agent.
+    pub(crate) async fn status(&self) -> Result<StatusReport, ClientError> {
+        self.ask(Method::GET, "/v1/status", &()).await
+    }
+
+    /// Returns the keys of all members.
+    pub(crate) async fn keys(&self) -> Result<Vec<MemberKeysRow>, ClientError> {
+        self.ask(Method::GET, "/v1/keys", &()).await
+    }
+
+    /// Makes all members accept the key of a cookie, or of a random one.
+    pub(crate) async fn add_key(
+        &self,
+        cookie: Option<CookieText>,
+    ) -> Result<AddedKey, ClientError> {
+        self.ask(Method::POST, "/v1/keys", &NewKey { cookie }).await
+    }
+
+    /// Makes all members use the key with this id.
+    pub(crate) async fn use_key(
+        &self,
+        key: &str,
+        step: KeyStep,
+    ) -> Result<Vec<MemberKeysRow>, ClientError> {
+        self.ask(Method::PUT, &format!("/v1/keys/{key}"), &step).await
+    }
+
+    /// Makes all members reject the key with this id.
+    pub(crate) async fn revoke_key(&self, key: &str) -> Result<Vec<MemberKeysRow>, ClientError> {
+        self.ask(Method::DELETE, &format!("/v1/keys/{key}"), &()).await
+    }
+
+    /// Makes the agent leave the cluster and stop.
+    pub(crate) async fn leave(&self) -> Result<(), ClientError> {
+        self.ask(Method::POST, "/v1/leave", &()).await
+    }
+
+    /// Makes the agent look its seeds up now.
+    pub(crate) async fn refresh(&self) -> Result<(), ClientError> {
+        self.ask(Method::POST, "/v1/refresh", &()).await
+    }
+
+    /// Makes the agent drop all datagrams from and to `addrs`. An empty list ends the block.
+    pub(crate) async fn block(&self, addrs: Vec<SocketAddr>) -> Result<(), ClientError> {
+        self.ask(Method::POST, "/v1/block", &BlockRequest { addrs }).await
+    }
+
+    /// Follows the events of the agent, starting with a `snapshot`.
+    pub(crate) async fn events(&self) -> Result<EventStream, ClientError> {
+        self.follow("/v1/events").await
+    }
+
+    /// Follows the events of the agent, starting with up to `count` past ones.
+    pub(crate) async fn events_after(&self, count: usize) -> Result<EventStream, ClientError> {
+        self.follow(&format!("/v1/events?past={count}")).await
+    }
+
+    /// Sends a message to all members.
+    pub(crate) async fn publish(
+        &self,
+        topic: &str,
+        message: &PublishRequest,
+    ) -> Result<(), ClientError> {
+        self.ask(Method::POST, &messages_path(topic), message).await
+    }
+
+    /// Follows the messages of a topic, after the one with the id `known`.
+    pub(crate) async fn messages(
+        &self,
+        topic: &str,
+        known: Option<String>,
+    ) -> Result<EventStream, ClientError> {
+        self.follow_after(&messages_path(topic), known).await
+    }
+
+    async fn follow(&self, path: &str) -> Result<EventStream, ClientError> {
+        self.follow_after(path, None).await
+    }
+
+    async fn follow_after(
+        &self,
+        path: &str,
+        known: Option<String>,
+    ) -> Result<EventStream, ClientError> {
+        let mut request = Request::get(path);
+        if let Some(id) = &known {
+            request = request.header("last-event-id", id);
+        }
+        let body = self.timed(self.send(request, Vec::new())).await?;
+        Ok(EventStream { body, unread: Vec::new(), last_id: known })
+    }
+
+    async fn ask<A: DeserializeOwned>(
+        &self,
+        method: Method,
+        path: &str,
+        question: &impl Serialize,
+    ) -> Result<A, ClientError> {
+        let question = match method {
+            Method::GET => Vec::new(),
+            _ => serde_json::to_vec(question).map_err(|e| ClientError::Answer(e.to_string()))?,
+        };
+        let bytes = self.timed(self.fetch(method, path, question)).await?;
+        serde_json::from_slice(&bytes).map_err(|e| ClientError::Answer(e.to_string()))
+    }
+
+    async fn timed<T>(
+        &self,
+        answer: impl Future<Output = Result<T, ClientError>>,
+    ) -> Result<T, ClientError> {
+        match tokio::time::timeout(PATIENCE, answer).await {
+            Ok(answer) => answer,
+            Err(_) => Err(ClientError::Silent { socket: self.socket.clone() }),
+        }
+    }
+
+    async fn fetch(
+        &self,
+        method: Method,
+        path: &str,
+        question: Vec<u8>,
+    ) -> Result<Bytes, ClientError> {
+        let request = Request::builder().method(method).uri(path);
+        collect(self.send(request, question).await?).await
+    }
+
+    async fn send(
+        &self,
+        request: request::Builder,
+        question: Vec<u8>,
+    ) -> Result<Incoming, ClientError> {
+        let stream = UnixStream::connect(&self.socket)
+            .await
+            .map_err(|source| ClientError::NoAgent { socket: self.socket.clone(), source })?;
+        let (mut sender, connection) =
+            hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
+        // The task ends with the answer, or when the caller drops the body.
+        tokio::spawn(connection);
+        let request = request
+            .header("host", "chisme")
+            .header("content-type", "application/json")
+            .body(Full::new(Bytes::from(question)))
+            .map_err(|e| ClientError::Answer(e.to_string()))?;
+        let response = sender.send_request(request).await?;
+        if response.status() == StatusCode::OK {
+            return Ok(response.into_body());
+        }
+        let status = response.status();
+        let bytes = collect(response.into_body()).await?;
+        let why = match serde_json::from_slice::<Problem>(&bytes) {
+            Ok(problem) => problem.error,
+            Err(_) => format!("the agent answered {status}"),
+        };
+        Err(match status {
+            StatusCode::BAD_REQUEST | StatusCode::NOT_FOUND | StatusCode::UNPROCESSABLE_ENTITY => {
+                ClientError::Wrong(why)
+            }
+            _ => ClientError::Refused(why),
+        })
+    }
+}
+
+impl From<hyper::Error> for ClientError {
+    fn from(error: hyper::Error) -> Self {
+        Self::Answer(error.to_string())
+    }
+}
+
+fn service_path(name: &str, owner: Option<&str>) -> String {
+    match owner {
+        Some(owner) => format!("/v1/services/{name}?owner={owner}"),
+        None => format!("/v1/services/{name}"),
+    }
+}
+
+/// Returns the path of a topic, which may be any text.
+fn messages_path(topic: &str) -> String {
+    let mut path = "/v1/messages/".to_owned();
+    for byte in topic.bytes() {
+        if byte.is_ascii_alphanumeric() || b"-._~/".contains(&byte) {
+            path.push(byte.into());
+        } else {
+            path += &format!("%{byte:02X}");
+        }
+    }
+    path
+}
+
+async fn collect(body: Incoming) -> Result<Bytes, ClientError> {
+    Limited::new(body, MAX_ANSWER_BYTES)
+        .collect()
+        .await
+        .map(http_body_util::Collected::to_bytes)
+        .map_err(|e| ClientError::Answer(e.to_string()))
+}
+
+/// A stream of the agent's events.
+#[derive(Debug)]
+pub(crate) struct EventStream {
+    body: Incoming,
+    unread: Vec<u8>,
+    /// The id of the last event. The agent can go on after it in another stream.
+    pub(crate) last_id: Option<String>,
+}
+
+impl EventStream {
+    /// Returns the next event. None after the agent has stopped. Cancel safe.
+    pub(crate) async fn next(&mut self) -> Result<Option<EventLine>, ClientError> {
+        self.read().await
+    }
+
+    /// Returns the data of the next event. None after the agent has stopped. Cancel safe.
+    pub(crate) async fn read<T: DeserializeOwned>(&mut self) -> Result<Option<T>, ClientError> {
+        loop {
+            if let Some(end) = self.unread.iter().position(|&byte| byte == b'\n') {
+                let line: Vec<u8> = self.unread.drain(..=end).collect();
+                if let Some(id) = line.strip_prefix(b"id:") {
+                    self.last_id = Some(String::from_utf8_lossy(id).trim().to_owned());
+                }
+                // Other lines have the kind of the event, or keep the connection alive.
+                let Some(data) = line.strip_prefix(b"data:") else { continue };
+                return serde_json::from_slice(data)
+                    .map(Some)
+                    .map_err(|e| ClientError::Answer(e.to_string()));
+            }
+            if self.unread.len() > MAX_ANSWER_BYTES {
+                return Err(ClientError::Answer("a line without an end".to_owned()));
+            }
+            match self.body.frame().await {
+                // If the agent is killed, the stream ends with an error.
+                None | Some(Err(_)) => return Ok(None),
+                Some(Ok(frame)) => {
+                    if let Some(bytes) = frame.data_ref() {
+                        self.unread.extend_from_slice(bytes);
+                    }
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::UnixListener;
+
+    use super::*;
+    use crate::api::wire::EventKind;
+
+    /// Starts a server that answers one request with `parts`, one after the other, and closes the
+    /// connection.
+    fn agent_that_says(dir: &Path, parts: &'static [&'static str]) -> Client {
+        let socket = dir.join("agent.sock");
+        let listener = UnixListener::bind(&socket).expect("made");
+        tokio::spawn(async move {
+            let (mut stream, _) = listener.accept().await.expect("a client");
+            let mut request = [0; 4096];
+            _ = stream.read(&mut request).await.expect("a request");
+            for part in parts {
+                stream.write_all(part.as_bytes()).await.expect("taken");
+                tokio::task::yield_now().await;
+            }
+        });
+        Client::open(socket)
+    }
+
+    #[tokio::test]
+    async fn missing_agent_error_names_socket() {
+        let dir = tempfile::tempdir().expect("made");
+        let socket = dir.path().join("none.sock");
+        let error = Client::open(&socket).nodes().await.expect_err("nobody").to_string();
+        assert!(error.contains(&socket.display().to_string()), "{error}");
+    }
+
+    #[tokio::test]
+    async fn rejection_keeps_text_of_agent() {
+        let dir = tempfile::tempdir().expect("made");
+        let answer =
+            &["HTTP/1.1 503 Busy\r\ncontent-length: 20\r\n\r\n", "{\"error\":\"too many\"}"];
+        let error = agent_that_says(dir.path(), answer).nodes().await.expect_err("refused");
+        assert_eq!(error.to_string(), "too many");
+    }
+
+    #[tokio::test]
+    async fn truncated_answer_is_an_error() {
+        let dir = tempfile::tempdir().expect("made");
+        let answer = &["HTTP/1.1 200 OK\r\ncontent-length: 20\r\n\r\n", "[\"n2@a\""];
+        let error = agent_that_says(dir.path(), answer).nodes().await.expect_err("cut short");
+        assert!(matches!(error, ClientError::Answer(_)), "{error}");
+    }
+
+    #[tokio::test]
+    async fn events_are_reassembled_from_fragments() {
+        let dir = tempfile::tempdir().expect("made");
+        let answer = &[
+            "HTTP/1.1 200 OK\r\n\r\nid: 5-1\nevent: up\ndata: {\"t\":1,\"node\":\"n1@a\",\"event\":\"up\",\"pe",
+            "er\":\"n2@a\",\"n\":2}\n\n:\n\ndata: {\"t\":2,\"node\":\"n1@a\",\"event\":\"down\",\"peer\":\"n2@a\",\"n\":1}",
+            "\n",
+        ];
+        let mut events = agent_that_says(dir.path(), answer).events().await.expect("a stream");
+        let up = events.next().await.expect("valid").expect("one");
+        assert_eq!((up.event, up.peer.as_deref(), up.n), (EventKind::Up, Some("n2@a"), 2));
+        let down = events.next().await.expect("valid").expect("two");
+        assert_eq!((down.event, down.n), (EventKind::Down, 1));
+        assert_eq!(events.next().await.expect("valid"), None);
+    }
+}

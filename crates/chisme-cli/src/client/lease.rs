@@ -1,0 +1,106 @@
+//! A service that stays registered as long as a command runs.
+
+use std::cell::RefCell;
+use std::convert::Infallible;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use chisme::{Record, ServiceStatus};
+use chisme_terminal::{UsageError, complain};
+use tokio::time::{sleep, timeout};
+
+use super::commands::{changed, client};
+use super::connection::{Client, ClientError};
+use crate::api::wire::{Offer, StatusChange};
+use crate::config::flags::Target;
+
+/// If the command does not renew its lease within this time, the agent deregisters the service.
+pub(super) const LEASE: Duration = Duration::from_secs(10);
+const RENEW_EVERY: Duration = Duration::from_secs(3);
+
+/// How long the agent may take to answer when the service ends.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// Checks an offer before the agent is asked.
+pub(super) fn validate(name: &str, offer: &Offer) -> Result<(), UsageError> {
+    let record = Record::default().with_service(offer.service(name));
+    record.check().map_err(|problem| UsageError::new(problem.to_string()))
+}
+
+/// The registration of a service that lasts as long as a command runs.
+pub(super) struct Registration<'a> {
+    name: &'a str,
+    offer: &'a Offer,
+    target: &'a Target,
+    /// Tells this command from others with the same service.
+    owner: String,
+    /// The agent that answered last, and its name. Further agents may start on this host.
+    agent: RefCell<Option<(Client, String)>>,
+}
+
+impl<'a> Registration<'a> {
+    pub(super) fn new(name: &'a str, offer: &'a Offer, target: &'a Target) -> Self {
+        let owner = format!("{:016x}", rand::random::<u64>());
+        Self { name, offer, target, owner, agent: RefCell::default() }
+    }
+
+    /// Registers the service, and renews its lease for ever. If there is no agent, the service is registered as soon as
+    /// one runs.
+    pub(super) async fn keep(&self) -> Infallible {
+        let mut printed_problem = String::new();
+        loop {
+            let problem = match self.renew().await {
+                Ok(_) => String::new(),
+                Err(error) => format!("{error:#}"),
+            };
+            if problem != printed_problem {
+                if problem.is_empty() {
+                    complain(&format!("{} is registered now", self.name));
+                } else {
+                    complain(&format!("{} is not registered: {problem}", self.name));
+                }
+                printed_problem = problem;
+            }
+            sleep(RENEW_EVERY).await;
+        }
+    }
+
+    /// Registers the service, or renews its lease.
+    pub(super) async fn renew(&self) -> anyhow::Result<ExitCode> {
+        let known = self.agent.borrow().clone();
+        if let Some((agent, _)) = &known {
+            let registered = agent.register(self.name, self.offer, &self.owner).await;
+            if !matches!(registered, Err(ClientError::NoAgent { .. })) {
+                return changed(registered);
+            }
+        }
+        // Its socket may have moved, because the user has logged out.
+        let mut target = self.target.clone();
+        target.node = known.map(|(_, name)| name).or(target.node);
+        let agent = client(&target)?;
+        let name = agent.status().await?.name;
+        self.agent.replace(Some((agent.clone(), name)));
+        changed(agent.register(self.name, self.offer, &self.owner).await)
+    }
+
+    /// Returns the agent that answered last.
+    fn agent(&self) -> Option<Client> {
+        self.agent.borrow().as_ref().map(|(agent, _)| agent.clone())
+    }
+
+    /// Tells all members that the service takes no new requests. Returns whether they know. The agent refuses this if
+    /// another program keeps the service registered.
+    pub(super) async fn drain(&self) -> bool {
+        let Some(agent) = self.agent() else { return false };
+        let change = StatusChange { status: ServiceStatus::Draining, until_restart: false };
+        let drained = agent.set_status(self.name, &change, Some(&self.owner));
+        matches!(timeout(PATIENCE, drained).await, Ok(Ok(())))
+    }
+
+    /// Deregisters the service, unless another program keeps it registered.
+    pub(super) async fn end(&self) {
+        if let Some(agent) = self.agent() {
+            let _ = timeout(PATIENCE, agent.deregister(self.name, Some(&self.owner))).await;
+        }
+    }
+}

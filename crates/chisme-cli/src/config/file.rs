@@ -1,0 +1,260 @@
+//! Reads the configuration file. An error never shows a line or a value of the file, which may be a cookie.
+
+use std::any::TypeId;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use chisme::{Encryption, ServiceStatus};
+use chisme_terminal::{UsageError, system};
+use clap::{Arg, ArgAction};
+use serde::Deserialize;
+use toml::de::{DeTable, DeValue};
+
+use super::cookie::sources;
+use super::flags;
+use crate::agent::checks::probe::CheckPlan;
+use crate::api::wire::{as_text, one, running};
+
+/// The maximum size of the file in bytes.
+const MAX_CONFIG_BYTES: u64 = 64 * 1024;
+
+/// The keys that a file must not lose while an agent runs. Of each group, one is enough. If a key is missing, somebody may still
+/// be writing the file, and a default would count that nobody has chosen.
+const LASTING: [&[&str]; 3] = [&["cookie", "cookie_file"], &["encrypt"], &["connect"]];
+
+/// The content of the file.
+#[derive(Default)]
+pub(crate) struct ConfigFile {
+    pub(crate) path: PathBuf,
+    /// The settings by key, with the texts that would follow their flags on the command line.
+    pub(crate) settings: BTreeMap<String, Vec<String>>,
+    pub(crate) tags: BTreeMap<String, String>,
+    pub(crate) services: Vec<ServiceTable>,
+    /// Whether its last line has an end.
+    ends_line: bool,
+}
+
+/// The parts of the file that are no settings.
+#[derive(Deserialize)]
+struct Tables {
+    #[serde(default)]
+    tags: BTreeMap<String, String>,
+    #[serde(default)]
+    service: Vec<ServiceTable>,
+}
+
+/// A service that the agent registers at its start.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ServiceTable {
+    pub(crate) name: String,
+    pub(crate) port: u16,
+    #[serde(default)]
+    pub(crate) version: String,
+    #[serde(default = "running", with = "as_text")]
+    pub(crate) status: ServiceStatus,
+    #[serde(default = "one")]
+    pub(crate) weight: u16,
+    #[serde(default)]
+    pub(crate) metadata: BTreeMap<String, String>,
+    pub(crate) check: Option<CheckPlan>,
+}
+
+impl ConfigFile {
+    /// Reads `path`.
+    pub(crate) fn read(path: &Path) -> Result<Self, UsageError> {
+        let shown = path.display();
+        let metadata = std::fs::metadata(path)
+            .map_err(|error| UsageError::new(format!("config file {shown}: {}", system(&error))))?;
+        if !metadata.is_file() {
+            // A pipe could be read only once, but SIGHUP reads the file again.
+            return Err(UsageError::new(format!("config file {shown} is not a file")));
+        }
+        if metadata.len() > MAX_CONFIG_BYTES {
+            return Err(UsageError::new(format!(
+                "config file {shown} has {} bytes; at most {MAX_CONFIG_BYTES} are read",
+                metadata.len()
+            )));
+        }
+        let text = std::fs::read_to_string(path)
+            .map_err(|error| UsageError::new(format!("config file {shown}: {}", system(&error))))?;
+        let mut file = Self::parse(&text)
+            .map_err(|problem| UsageError::new(format!("config file {shown}, {problem}")))?;
+        file.path = path.to_owned();
+        if file.settings.contains_key("cookie") {
+            sources::check_private(
+                &format!("config file {shown}, which has a cookie,"),
+                path,
+                &metadata,
+            )?;
+        }
+        Ok(file)
+    }
+
+    fn parse(text: &str) -> Result<Self, String> {
+        let document = DeTable::parse(text).map_err(|error| with_line(text, &error))?;
+        let tables: Tables = toml::from_str(text).map_err(|error| with_line(text, &error))?;
+        let known = flags::settings();
+        let mut settings = BTreeMap::new();
+        for (key, value) in document.get_ref().iter() {
+            let line = line_at(text, key.span().start);
+            let key = key.get_ref().to_string();
+            if key == "tags" || key == "service" {
+                continue;
+            }
+            // A file cannot name another one.
+            let setting = known.iter().find(|setting| *setting.get_id() == *key && key != "config");
+            let Some(setting) = setting else {
+                return Err(format!("line {line}: unknown key `{key}`: expected {}", keys(&known)));
+            };
+            let texts = texts(value.get_ref(), setting)
+                .map_err(|expected| format!("line {line}, `{key}`: {expected}"))?;
+            settings.insert(key, texts);
+        }
+        Ok(Self {
+            path: PathBuf::new(),
+            settings,
+            tags: tables.tags,
+            services: tables.service,
+            ends_line: text.ends_with('\n'),
+        })
+    }
+
+    /// Returns what the file has lost since `before`, so that a running agent must not use it.
+    pub(crate) fn lost_since(&self, before: &Self) -> Option<String> {
+        for group in LASTING {
+            let was_set = group.iter().any(|key| before.settings.contains_key(*key));
+            let is_set = group.iter().any(|key| self.settings.contains_key(*key));
+            if was_set && !is_set {
+                return Some(format!("`{}`", group.join("` or `")));
+            }
+        }
+        if before.ends_line && !self.ends_line {
+            return Some("the end of its last line".to_owned());
+        }
+        None
+    }
+}
+
+/// Returns the texts that stand for a value on the command line.
+///
+/// # Errors
+/// What the setting takes.
+fn texts(value: &DeValue<'_>, setting: &Arg) -> Result<Vec<String>, &'static str> {
+    const LIST: &str = "expected a string or a list of strings";
+    let kind = setting.get_value_parser().type_id();
+    if kind == TypeId::of::<bool>() {
+        let flag = value.as_bool().ok_or("expected true or false")?;
+        return Ok(vec![flag.to_string()]);
+    }
+    if let Some(text) = value.as_str() {
+        return Ok(vec![text.to_owned()]);
+    }
+    if kind == TypeId::of::<Encryption>() {
+        let flag = value.as_bool().ok_or("expected true, false or \"required\"")?;
+        return Ok(vec![flag.to_string()]);
+    }
+    // For a text such as a cookie, a number would be ambiguous: 1_000 is 1000.
+    if kind == TypeId::of::<usize>() {
+        let number = value.as_integer().ok_or("expected a whole number")?;
+        return Ok(vec![number.to_string()]);
+    }
+    if !matches!(setting.get_action(), ArgAction::Append) {
+        return Err("expected a string");
+    }
+    let entries = value.as_array().ok_or(LIST)?;
+    let mut texts = Vec::new();
+    for entry in entries {
+        let text = entry.get_ref().as_str().ok_or(LIST)?;
+        texts.push(text.to_owned());
+    }
+    if texts.is_empty() {
+        return Err("the list is empty: remove the key, or use \"none\" for no seeds");
+    }
+    Ok(texts)
+}
+
+/// Lists the keys of a file.
+fn keys(known: &[Arg]) -> String {
+    let mut keys = String::new();
+    for setting in known {
+        if !setting.is_hide_set() && setting.get_id() != "config" {
+            keys += &format!("`{}`, ", setting.get_id());
+        }
+    }
+    keys + "or one of the tables `tags` and `service`"
+}
+
+fn with_line(text: &str, error: &toml::de::Error) -> String {
+    let start = error.span().map_or(0, |span| span.start);
+    format!("line {}: {}", line_at(text, start), error.message())
+}
+
+/// Returns the number of the line with this byte, from 1 on.
+fn line_at(text: &str, byte: usize) -> usize {
+    let before = text.as_bytes().iter().take(byte);
+    before.filter(|byte| **byte == b'\n').count() + 1
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn refused(text: &str) -> String {
+        match ConfigFile::parse(text) {
+            Ok(_) => panic!("{text:?} is valid"),
+            Err(problem) => problem,
+        }
+    }
+
+    #[test]
+    fn file_has_texts_of_flags() {
+        let file = ConfigFile::parse(
+            "sname = 'a'\nbind = '0.0.0.0:1'\nconnect = ['one', 'two']\nmax_members = 1_000\nencrypt = true\n",
+        );
+        let Ok(file) = file else { panic!("it is valid") };
+        assert_eq!(file.settings["connect"], ["one", "two"]);
+        assert_eq!(file.settings["bind"], ["0.0.0.0:1"]);
+        assert_eq!(file.settings["max_members"], ["1000"]);
+        assert_eq!(file.settings["encrypt"], ["true"]);
+    }
+
+    #[test]
+    fn unknown_key_is_quoted_with_its_line() {
+        let error = refused("sname = 'a'\nsnmae = 'b'\n");
+        assert!(error.starts_with("line 2: "), "{error}");
+        assert!(error.contains("`snmae`") && error.contains("`sname`"), "{error}");
+        assert!(refused("config = '/etc/x'").contains("unknown key"));
+    }
+
+    #[test]
+    fn no_error_shows_a_cookie() {
+        for broken in [
+            "cookie = 'hunter2-hunter2",
+            "cookie = 'hunter2' 'x'",
+            "cookei = 'hunter2'",
+            "cookie = ['hunter2']",
+            "cookie = 31415926535",
+            "cookie = 3.1415926535",
+            "cookie = { hunter2 = 'hunter2' }",
+            "cookie = hunter2",
+        ] {
+            let error = refused(broken);
+            assert!(!error.contains("hunter2") && !error.contains("1415926535"), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_wrong_type_is_named() {
+        for (text, start) in [
+            ("\nconnect = 7", "line 2, `connect`: expected a string or a list of strings"),
+            ("sname = 7", "line 1, `sname`: expected a string"),
+            ("lifelines = 'yes'", "line 1, `lifelines`: expected true or false"),
+            ("encrypt = 1", "line 1, `encrypt`: expected true, false or \"required\""),
+            ("connect = []", "line 1, `connect`: the list is empty"),
+            ("sname = ", "line 1: "),
+        ] {
+            assert!(refused(text).starts_with(start), "{}", refused(text));
+        }
+    }
+}

@@ -1,0 +1,368 @@
+//! The settings of an agent, checked.
+//!
+//! [`AgentArgs`] has each setting with its type, and clap takes a flag before its environment variable. This module adds the
+//! configuration file, and checks what depends on several settings or on this host. It starts nothing and opens no socket.
+
+mod record;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::error::Error as _;
+use std::ffi::OsString;
+use std::fmt;
+use std::net::{IpAddr, SocketAddr};
+use std::num::{IntErrorKind, ParseIntError};
+use std::path::PathBuf;
+
+use chisme::proto::MAX_SEEDS;
+use chisme::{DEFAULT_PORT, NodeName, Record};
+use chisme_terminal::UsageError;
+use clap::error::{ContextKind, ContextValue};
+use clap::{ArgMatches, FromArgMatches};
+
+use super::cookie::sources::CookieSources;
+use super::file::ConfigFile;
+use super::flags::{self, AgentArgs, RELOADED};
+use super::host_address::HostAddress;
+use crate::api::wire::Offer;
+use crate::process::home_dir::tilde;
+
+/// The seed of an agent without `--connect` and `CLUSTER_DNS_NAME`, as in Malla's guide.
+const DEFAULT_SEED: &str = "malla.local";
+
+/// The environment variable that names the default seed.
+const CLUSTER_DNS_NAME: &str = "CLUSTER_DNS_NAME";
+
+/// The maximum number of additional accepted cookies, the same as for a key ring.
+const MAX_ACCEPTED_COOKIES: usize = chisme::proto::MAX_ACCEPTED_KEYS;
+
+/// The settings of an agent.
+pub(crate) struct Settings {
+    /// Each setting by itself, as the user has set it, or its default.
+    pub(crate) args: AgentArgs,
+    /// Where they come from.
+    pub(crate) sources: Sources,
+    /// The texts of all settings, for `chisme check`.
+    matches: ArgMatches,
+
+    // These values depend on several settings, or on this host
+    pub(crate) name: NodeName,
+    pub(crate) cookie: CookieSources,
+    pub(crate) bind: Vec<SocketAddr>,
+    pub(crate) advertise: Vec<SocketAddr>,
+    /// The seeds. Empty if the user wants none.
+    pub(crate) seeds: Vec<String>,
+    /// The tags and services of the configuration file.
+    pub(crate) record: Record,
+    /// Its services that have a health check. They are not in `record`.
+    pub(crate) checked: BTreeMap<String, Offer>,
+}
+
+/// The places where settings are, besides the environment variables of this process.
+pub(crate) struct Sources {
+    /// The command line.
+    pub(crate) words: Vec<OsString>,
+    /// The configuration file. Empty if there is none.
+    pub(crate) file: ConfigFile,
+}
+
+/// Where the value of a setting comes from.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Origin {
+    /// A flag, such as `--bind`.
+    Flag(String),
+    /// An environment variable.
+    Variable(String),
+    /// A key of the configuration file.
+    File(String, PathBuf),
+    /// The user has not set the value, so the default counts.
+    Default,
+}
+
+impl Settings {
+    /// Reads and checks the settings that belong to a command line: `chisme agent` or `chisme check` with its flags.
+    ///
+    /// # Errors
+    /// The first invalid setting, with its origin and what is allowed.
+    pub(crate) fn load(words: &[OsString]) -> Result<Self, UsageError> {
+        let mut sources = Sources::new(words);
+        let (args, _) = parse(words, &sources)?;
+        if let Some(path) = &args.config {
+            sources.file = ConfigFile::read(path)?;
+        }
+        let (args, matches) = parse(&sources.all_words(), &sources)?;
+        if args.accept_cookie_file.len() > MAX_ACCEPTED_COOKIES {
+            return Err(UsageError::new(format!(
+                "{}: at most {MAX_ACCEPTED_COOKIES} further cookies are accepted",
+                sources.origin("accept_cookie_file")
+            )));
+        }
+        if let Some(http) = args.http
+            && args.dns == Some(http)
+            && http.port() != 0
+        {
+            let http = sources.origin("http");
+            let dns = sources.origin("dns");
+            return Err(UsageError::new(format!("{http} and {dns} cannot have the same address")));
+        }
+        let advertise = advertised(&args.advertise).map_err(|problem| {
+            UsageError::new(format!("{}: {problem}", sources.origin("advertise")))
+        })?;
+        let (record, checked) = record::record(&sources.file)?;
+        Ok(Self {
+            name: node_name(&args, &sources)?,
+            cookie: cookie_sources(&args, &sources)?,
+            bind: bind_addresses(&args, &sources)?,
+            advertise,
+            seeds: seeds(&args, &sources)?,
+            record,
+            checked,
+            matches,
+            sources,
+            args,
+        })
+    }
+
+    /// Returns the text of a setting. None if it has no value, not even a default.
+    pub(crate) fn text(&self, key: &str) -> Option<String> {
+        let mut texts = Vec::new();
+        for value in self.matches.get_raw(key)? {
+            texts.push(value.to_string_lossy());
+        }
+        Some(texts.join(" "))
+    }
+
+    /// Returns the files that SIGHUP reads again.
+    pub(crate) fn files(&self) -> Vec<PathBuf> {
+        let mut files = self.args.accept_cookie_file.clone();
+        files.extend(self.args.config.clone());
+        files.extend(self.cookie.used_file());
+        files
+    }
+
+    /// Returns the settings that differ in `newer` and need a restart.
+    pub(crate) fn restart_needed(&self, newer: &Self) -> Vec<String> {
+        let mut changed = Vec::new();
+        for setting in flags::settings() {
+            let key = setting.get_id().as_str();
+            if !RELOADED.contains(&key) && self.text(key) != newer.text(key) {
+                changed.push(key.to_owned());
+            }
+        }
+        changed
+    }
+}
+
+/// Parses the words of a command line. An error names the origin of the wrong value.
+fn parse(words: &[OsString], sources: &Sources) -> Result<(AgentArgs, ArgMatches), UsageError> {
+    let matches = flags::parse(words).map_err(|error| sources.wrong_value(&error))?;
+    let (_, matches) = matches.subcommand().expect("`chisme agent` or `chisme check`");
+    let args = AgentArgs::from_arg_matches(matches).expect("clap has parsed all values");
+    Ok((args, matches.clone()))
+}
+
+impl Sources {
+    /// Returns the sources without a configuration file.
+    pub(crate) fn new(words: &[OsString]) -> Self {
+        Self { words: words.to_vec(), file: ConfigFile::default() }
+    }
+
+    /// Describes a wrong value in one line, which starts with its origin. clap always names the flag.
+    pub(crate) fn wrong_value(&self, error: &clap::Error) -> UsageError {
+        let Some(key) = flags::wrong_key(error) else { return UsageError::new(error.to_string()) };
+        let value = match error.get(ContextKind::InvalidValue) {
+            Some(ContextValue::String(value)) => value.as_str(),
+            _ => "",
+        };
+        let reason = match (error.source(), error.get(ContextKind::ValidValue)) {
+            (Some(reason), _) => match reason.downcast_ref().map(ParseIntError::kind) {
+                Some(IntErrorKind::InvalidDigit) => "expected a whole number".to_owned(),
+                Some(IntErrorKind::Zero) => "expected a whole number above 0".to_owned(),
+                _ => reason.to_string(),
+            },
+            (None, Some(ContextValue::Strings(valid))) if !valid.is_empty() => {
+                format!("expected {}", valid.join(" or "))
+            }
+            _ => "it needs a value".to_owned(),
+        };
+        UsageError::new(format!("{}: {value:?}: {reason}", self.origin(&key)))
+    }
+
+    /// Returns the command line with the keys of the configuration file. A key counts like a flag that the user has not
+    /// typed, unless its environment variable is set.
+    fn all_words(&self) -> Vec<OsString> {
+        let mut words = self.words.clone();
+        for (key, values) in &self.file.settings {
+            if !matches!(self.origin(key), Origin::File(..)) {
+                continue;
+            }
+            for value in values {
+                words.push(format!("{}={value}", flags::flag(key)).into());
+            }
+        }
+        if self.origin("connect") == Origin::Variable(CLUSTER_DNS_NAME.to_owned()) {
+            let mut word = OsString::from("--connect=");
+            word.push(std::env::var_os(CLUSTER_DNS_NAME).unwrap_or_default());
+            words.push(word);
+        }
+        words
+    }
+
+    /// Returns where the value of a setting comes from.
+    pub(crate) fn origin(&self, key: &str) -> Origin {
+        if flags::is_typed(key, &self.words) {
+            return Origin::Flag(flags::flag(key));
+        }
+        let variable = flags::variable(key);
+        if flags::is_set(&variable) {
+            return Origin::Variable(variable);
+        }
+        if self.file.settings.contains_key(key) {
+            return Origin::File(key.to_owned(), self.file.path.clone());
+        }
+        if key == "connect" && flags::is_set(CLUSTER_DNS_NAME) {
+            return Origin::Variable(CLUSTER_DNS_NAME.to_owned());
+        }
+        Origin::Default
+    }
+}
+
+impl Origin {
+    /// Returns the rank of the origin. The value with the highest rank counts.
+    const fn rank(&self) -> u8 {
+        match self {
+            Self::Flag(_) => 3,
+            Self::Variable(_) => 2,
+            Self::File(..) => 1,
+            Self::Default => 0,
+        }
+    }
+}
+
+impl fmt::Display for Origin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Flag(name) | Self::Variable(name) => f.write_str(name),
+            Self::File(key, path) => write!(f, "`{key}` in {}", tilde(path)),
+            Self::Default => f.write_str("the default"),
+        }
+    }
+}
+
+fn node_name(args: &AgentArgs, sources: &Sources) -> Result<NodeName, UsageError> {
+    let (short, long) = match (&args.sname, &args.name) {
+        (Some(short), Some(long)) => (short, long),
+        (Some(name), None) | (None, Some(name)) => return Ok(name.clone()),
+        (None, None) => {
+            return Err(UsageError::new(
+                "the node needs a name: --sname node1 (short) or --name node1@host.example.com (long)",
+            ));
+        }
+    };
+    let short_origin = sources.origin("sname");
+    let long_origin = sources.origin("name");
+    if short_origin.rank() > long_origin.rank() {
+        return Ok(short.clone());
+    }
+    if long_origin.rank() > short_origin.rank() {
+        return Ok(long.clone());
+    }
+    Err(UsageError::new(format!(
+        "{short_origin} \"{short}\" and {long_origin} \"{long}\": a node has one name, short or long; give one of them"
+    )))
+}
+
+fn cookie_sources(args: &AgentArgs, sources: &Sources) -> Result<CookieSources, UsageError> {
+    let text_origin = sources.origin("cookie");
+    let file_origin = sources.origin("cookie_file");
+    let text = args.cookie.clone().map(|text| (text_origin.to_string(), text));
+    let file = args.cookie_file.clone().map(|path| (file_origin.to_string(), path));
+    if text.is_none() || file.is_none() {
+        return Ok(CookieSources { text, file });
+    }
+    let is_text_in_config = matches!(text_origin, Origin::File(..));
+    let is_file_in_config = matches!(file_origin, Origin::File(..));
+    if is_text_in_config && is_file_in_config {
+        return Err(UsageError::new(format!(
+            "config file {}: `cookie` and `cookie_file` are both set; keep one",
+            tilde(&sources.file.path)
+        )));
+    }
+    if is_text_in_config {
+        // A flag or a variable counts more than a key of the configuration file.
+        return Ok(CookieSources { text: None, file });
+    }
+    Ok(CookieSources { text, file: None })
+}
+
+fn bind_addresses(args: &AgentArgs, sources: &Sources) -> Result<Vec<SocketAddr>, UsageError> {
+    bound(&args.bind)
+        .map_err(|problem| UsageError::new(format!("{}: {problem}", sources.origin("bind"))))
+}
+
+/// Returns the addresses at which an agent would listen if it started now.
+pub(crate) fn bound(addresses: &[HostAddress]) -> Result<Vec<SocketAddr>, String> {
+    resolve(addresses, DEFAULT_PORT)
+}
+
+/// Returns the addresses that an agent advertises now. Those of interfaces and networks may change later.
+///
+/// # Errors
+/// Why other nodes could not use them.
+pub(crate) fn advertised(addresses: &[HostAddress]) -> Result<Vec<SocketAddr>, String> {
+    let addrs = resolve(addresses, 0)?;
+    for addr in &addrs {
+        let ip = addr.ip().to_canonical();
+        let is_broadcast = ip == IpAddr::from([255; 4]);
+        if ip.is_unspecified() || ip.is_multicast() || is_broadcast {
+            return Err(format!(
+                "\"{addr}\" is no address by which others reach one node; give one of this host, or leave it out"
+            ));
+        }
+    }
+    Ok(addrs)
+}
+
+/// Returns the addresses that these stand for, one for each family.
+fn resolve(addresses: &[HostAddress], default_port: u16) -> Result<Vec<SocketAddr>, String> {
+    let mut addrs: Vec<SocketAddr> = Vec::new();
+    for address in addresses {
+        for addr in address.resolve(default_port)? {
+            if addrs.iter().any(|known| known.is_ipv4() == addr.is_ipv4()) {
+                return Err(format!(
+                    "{addr} is a second address of its family; one IPv4 and one IPv6 address are allowed"
+                ));
+            }
+            addrs.push(addr);
+        }
+    }
+    Ok(addrs)
+}
+
+fn seeds(args: &AgentArgs, sources: &Sources) -> Result<Vec<String>, UsageError> {
+    if args.connect.is_empty() {
+        return Ok(vec![DEFAULT_SEED.to_owned()]);
+    }
+    let mut seeds = Vec::new();
+    for seed in &args.connect {
+        seeds.push(seed.to_string());
+    }
+    if seeds == ["none"] {
+        return Ok(Vec::new());
+    }
+    if seeds.iter().any(|seed| seed == "none") {
+        let origin = sources.origin("connect");
+        return Err(UsageError::new(format!(
+            "{origin}: \"none\" stands alone, but other seeds are given too"
+        )));
+    }
+    if seeds.len() > MAX_SEEDS {
+        return Err(UsageError::new(format!(
+            "{}: {} seeds; at most {MAX_SEEDS} are allowed",
+            sources.origin("connect"),
+            seeds.len()
+        )));
+    }
+    Ok(seeds)
+}

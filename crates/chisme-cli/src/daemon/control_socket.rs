@@ -1,0 +1,110 @@
+//! Serves the control socket, and keeps it where commands look for it.
+//!
+//! When a user logs out, their runtime directory goes, and the socket with it. When they log in again, it comes back.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use tokio::net::UnixListener;
+use tokio::sync::watch;
+
+use crate::agent::registry::Services;
+use crate::agent::reload::CookieFile;
+use crate::http::server::Server;
+use crate::runtime_dir::directory::{Claim, NodeFile, RuntimeDir};
+
+/// The control socket of an agent.
+pub(super) struct Control {
+    /// The directory that the user has named.
+    pub(super) runtime_dir: Option<PathBuf>,
+    /// Signals that the directory or the cookie file may have changed.
+    pub(super) changes: watch::Receiver<()>,
+    pub(super) node: NodeFile,
+    pub(super) claim: Claim,
+    pub(super) services: Arc<Services>,
+    pub(super) cookie_file: Arc<Mutex<CookieFile>>,
+}
+
+impl Control {
+    /// Serves `api` until `stop` is true. Then the files of the agent are gone.
+    pub(super) async fn serve(
+        mut self,
+        mut listener: UnixListener,
+        api: Server,
+        stop: watch::Receiver<bool>,
+    ) {
+        loop {
+            let served = api.clone().serve(listener, stop.clone());
+            listener = tokio::select! {
+                () = served => return,
+                new_listener = self.replaced() => new_listener,
+            };
+        }
+    }
+
+    /// Waits until the socket is gone, or until commands look elsewhere. Returns a new one.
+    async fn replaced(&mut self) -> UnixListener {
+        let mut logged_problem = String::new();
+        loop {
+            if self.changes.changed().await.is_err() {
+                // The agent is stopping.
+                std::future::pending::<()>().await;
+            }
+            match self.replace_if_gone() {
+                Ok(None) => {
+                    logged_problem.clear();
+                    self.describe();
+                }
+                Ok(Some(listener)) => {
+                    let path = self.claim.socket().display();
+                    tracing::warn!("the control socket was gone: it is at {path} now");
+                    return listener;
+                }
+                Err(error) => {
+                    let problem = format!("{error:#}");
+                    if logged_problem != problem {
+                        tracing::error!("no command reaches this agent: {problem}");
+                        logged_problem = problem;
+                    }
+                }
+            }
+        }
+    }
+
+    /// Makes a new socket if the present one is gone, or not where commands look.
+    fn replace_if_gone(&mut self) -> anyhow::Result<Option<UnixListener>> {
+        let dir = RuntimeDir::open(self.runtime_dir.as_deref())?;
+        if self.claim.is_in(&dir) {
+            return Ok(None);
+        }
+        let listener = self.move_to(&dir)?;
+        Ok(Some(listener))
+    }
+
+    /// Describes this agent again if its cookie comes from another file now, or if the description is gone.
+    fn describe(&mut self) {
+        let used = self.cookie_file.lock().used.clone();
+        // Some systems remove old files from /tmp.
+        if used != self.node.cookie_file || !self.claim.is_described() {
+            self.node.cookie_file = used;
+            if let Err(error) = self.claim.publish(self.node.clone()) {
+                tracing::warn!("{error:#}");
+            }
+        }
+    }
+
+    fn move_to(&mut self, dir: &RuntimeDir) -> anyhow::Result<UnixListener> {
+        let (claim, listener) = dir.claim(&self.node.name.parse()?)?;
+        listener.set_nonblocking(true)?;
+        claim.publish(self.node.clone())?;
+        let listener = UnixListener::from_std(listener)?;
+        self.services.move_saved(claim.saved());
+        let old = std::mem::replace(&mut self.claim, claim);
+        if old.socket() == self.claim.socket() {
+            // It would remove the new files.
+            std::mem::forget(old);
+        }
+        Ok(listener)
+    }
+}

@@ -1,0 +1,94 @@
+//! Tells `siblings` and `control` when to read the runtime directory again.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+use crate::process::linux_events::DirWatch;
+use crate::runtime_dir::directory::RuntimeDir;
+use crate::runtime_dir::location::session_parents;
+
+/// The delay after a change, so that `rm -r` can finish before the agent creates its files again.
+const SETTLE_TIME: Duration = Duration::from_millis(250);
+
+/// The shortest time between two reads, and the poll interval without inotify.
+const MIN_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The longest time between two reads. Some changes cause no event, such as a killed sibling or a renamed parent directory.
+const MAX_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Starts a task that signals possible changes of the runtime directory. `named` is the directory that the user has named.
+///
+/// Call this before the node opens its sockets. The kernel closes the files of a killed process from the highest descriptor
+/// down, and closing an inotify instance takes milliseconds, which must not delay the lifelines.
+pub(super) fn follow(named: Option<PathBuf>) -> watch::Sender<()> {
+    let changes = watch::Sender::new(());
+    let dirs = DirWatch::new().inspect_err(|error| {
+        tracing::debug!(%error, "polling the runtime directory, because it cannot be watched");
+    });
+    tokio::spawn(signal_changes(dirs.ok(), named, changes.clone()));
+    changes
+}
+
+async fn signal_changes(
+    dirs: Option<DirWatch>,
+    named: Option<PathBuf>,
+    changes: watch::Sender<()>,
+) {
+    let mut has_changed = true;
+    loop {
+        let watching = dirs.as_ref().filter(|dirs| add_watches(dirs, named.as_deref()));
+        changes.send_replace(());
+        let Some(dirs) = watching else {
+            sleep(MIN_INTERVAL).await;
+            continue;
+        };
+        if has_changed {
+            // Read once more even without an event: a login mounts the session directory some time after creating it.
+            sleep(MIN_INTERVAL).await;
+            has_changed = timeout(Duration::ZERO, dirs.changed(is_relevant)).await.is_ok();
+            continue;
+        }
+        has_changed = timeout(MAX_INTERVAL, dirs.changed(is_relevant)).await.is_ok();
+        if has_changed {
+            sleep(SETTLE_TIME).await;
+        }
+    }
+}
+
+/// Watches the runtime directory, which is created if it is missing. Returns false if that fails.
+fn add_watches(dirs: &DirWatch, named: Option<&Path>) -> bool {
+    if named.is_none() {
+        // The default directory moves when the user logs in. A host without login sessions lacks these parents.
+        for parent in session_parents() {
+            _ = dirs.add(&parent);
+        }
+    }
+    let Ok(dir) = RuntimeDir::open(named) else { return false };
+    dirs.add(dir.path()).is_ok()
+}
+
+/// Returns false for saved state and unfinished files, which change with every tag and health check result.
+fn is_relevant(file_name: &str) -> bool {
+    !matches!(file_name.rsplit_once('.'), Some((_, "saved" | "new")))
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::Instant;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn directory_is_polled_without_inotify() {
+        let (sender, mut changes) = watch::channel(());
+        tokio::spawn(signal_changes(None, None, sender));
+        let start = Instant::now();
+        for _ in 0..3 {
+            changes.changed().await.expect("the task runs");
+        }
+        assert_eq!(start.elapsed().as_secs(), 2 * MIN_INTERVAL.as_secs());
+    }
+}

@@ -1,0 +1,5 @@
+mod address_changes;
+mod control_socket;
+mod dir_watcher;
+mod siblings;
+pub(crate) mod start;

@@ -1,0 +1,113 @@
+//! Finds the other nodes of this user and host in the runtime directory.
+
+use std::path::PathBuf;
+use std::time::{Duration, SystemTime};
+
+use chisme::NodeName;
+use chisme::proto::Sibling;
+use tokio::sync::watch;
+
+use crate::runtime_dir::directory::{NodeFile, RuntimeDir};
+
+/// A directory that has changed within this time is read again even if its modification time is the
+/// same, because two changes may have the same time stamp.
+const SETTLED_AFTER: Duration = Duration::from_secs(5);
+
+/// Checks the directory when it may have changed. The file access blocks the task, but these few system calls
+/// on a memory file system cost less than another thread.
+pub(crate) struct Siblings {
+    /// The directory that the user has named.
+    runtime_dir: Option<PathBuf>,
+    name: NodeName,
+    cluster: String,
+    modified: Option<SystemTime>,
+    files: Vec<NodeFile>,
+}
+
+impl Siblings {
+    /// Returns a watcher for the siblings of `name` in `cluster`.
+    pub(crate) const fn new(runtime_dir: Option<PathBuf>, name: NodeName, cluster: String) -> Self {
+        Self { runtime_dir, name, cluster, modified: None, files: Vec::new() }
+    }
+
+    /// Returns the siblings that run now.
+    pub(crate) fn look(&mut self) -> Vec<Sibling> {
+        // The default directory goes when the user logs out.
+        let Ok(dir) = RuntimeDir::open(self.runtime_dir.as_deref()) else { return Vec::new() };
+        let modified = dir.modified();
+        if modified != self.modified || !is_settled(modified) {
+            self.files = dir.node_files();
+            self.files
+                .retain(|node| node.name != self.name.as_str() && node.cluster == self.cluster);
+            self.modified = modified;
+        }
+        self.files.retain(|node| dir.seems_live(node));
+        self.files.iter().filter_map(sibling).collect()
+    }
+
+    /// Updates `current` after each signal of `changes`.
+    pub(crate) async fn follow(
+        mut self,
+        mut changes: watch::Receiver<()>,
+        current: watch::Sender<Vec<Sibling>>,
+    ) {
+        while changes.changed().await.is_ok() {
+            let found = self.look();
+            current.send_if_modified(|known| {
+                let changed = *known != found;
+                *known = found;
+                changed
+            });
+        }
+    }
+}
+
+/// Returns whether the next change will show. Two changes in quick succession may have the same modification time.
+fn is_settled(modified: Option<SystemTime>) -> bool {
+    let Some(modified) = modified else { return false };
+    modified.elapsed().is_ok_and(|age| age > SETTLED_AFTER)
+}
+
+fn sibling(node: &NodeFile) -> Option<Sibling> {
+    let name = NodeName::parse(&node.name).ok()?;
+    Some(Sibling { name, port: node.addrs.first()?.port() })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::net::UnixListener;
+
+    use super::*;
+    use crate::runtime_dir::directory::Claim;
+
+    fn runs(dir: &RuntimeDir, name: &str, cluster: &str, port: u16) -> (Claim, UnixListener) {
+        let (claim, listener) = dir.claim(&name.parse().expect("valid")).expect("free");
+        claim
+            .publish(NodeFile {
+                name: name.to_owned(),
+                pid: std::process::id(),
+                session: "1".to_owned(),
+                cluster: cluster.to_owned(),
+                addrs: vec![([0, 0, 0, 0], port).into()],
+                socket: String::new(),
+                cookie_file: None,
+            })
+            .expect("written");
+        (claim, listener)
+    }
+
+    #[test]
+    fn siblings_of_same_cluster_are_found() {
+        let temp = tempfile::tempdir().expect("made");
+        let dir = RuntimeDir::open(Some(temp.path())).expect("opened");
+        let _ourselves = runs(&dir, "n1@a", "default", 4747);
+        let second = runs(&dir, "n2@a", "default", 4748);
+        let _stranger = runs(&dir, "n3@a", "other", 4749);
+        let name: NodeName = "n1@a".parse().expect("valid");
+        let mut siblings = Siblings::new(Some(temp.path().to_owned()), name, "default".to_owned());
+        let n2 = Sibling { name: "n2@a".parse().expect("valid"), port: 4748 };
+        assert_eq!(siblings.look(), [n2]);
+        drop(second);
+        assert_eq!(siblings.look(), []);
+    }
+}

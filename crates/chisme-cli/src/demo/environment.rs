@@ -1,0 +1,237 @@
+//! The environment of the demo: the agents, the DNS server and the output.
+//!
+//! The view of an agent is built from its event lines. The time limit of the whole demo ends every wait.
+
+use std::collections::BTreeSet;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::time::Duration;
+
+use anyhow::{Context, anyhow, bail, ensure};
+use chisme_terminal::system;
+use rand::RngExt;
+use tokio::sync::mpsc;
+
+use super::agents::{Agent, Home, Output};
+use super::table::{Screen, seen_after};
+use crate::api::wire::EventLine;
+use crate::dns::static_zone::{Entry, FixedZone};
+
+/// The number of agents.
+pub(super) const AGENTS: usize = 5;
+
+/// The place of an agent that restarts with another address.
+pub(super) const MOVED: usize = 30;
+
+/// The DNS zone, and the name of the SRV record in it.
+pub(super) const ZONE: &str = "demo.test";
+const SERVICE: &str = "_chisme._udp.demo.test";
+
+/// The maximum number of events that wait to be processed.
+const MAX_WAITING: usize = 1024;
+
+/// All processes and the state of the demo.
+pub(super) struct Stage {
+    pub(super) agents: Vec<Agent>,
+    pub(super) dns: FixedZone,
+    pub(super) screen: Screen,
+    /// All events about members so far.
+    pub(super) events: Vec<EventLine>,
+    /// The outputs of all agents, and where new agents send theirs.
+    outputs: mpsc::Receiver<Output>,
+    output_sender: mpsc::Sender<Output>,
+    pub(super) net: Net,
+    // The last field, so that the agents are stopped before their directories are removed.
+    home: Home,
+}
+
+impl Stage {
+    /// Prepares everything. Starts no agent yet.
+    pub(super) async fn set_up() -> anyhow::Result<Self> {
+        let net = Net::look()?;
+        let dns = FixedZone::start(ZONE).await?;
+        let dir = tempfile::TempDir::with_prefix("chisme-demo-").map_err(|error| {
+            anyhow!(
+                "cannot make a directory for the agents in {}: {}; set TMPDIR to one that you can write",
+                std::env::temp_dir().display(),
+                system(&error)
+            )
+        })?;
+        let mut rng = rand::rng();
+        let cookie = format!("{:032x}{:032x}", rng.random::<u128>(), rng.random::<u128>());
+        let home = Home { dir, cookie, dns: dns.addr };
+        let (output_sender, outputs) = mpsc::channel(MAX_WAITING);
+        let mut agents = Vec::new();
+        for index in 0..AGENTS {
+            let name = format!("node{}@demo", index + 1);
+            // Some look for an SRV record, the others for addresses.
+            let seed = if index < 3 { SERVICE.to_owned() } else { format!("{ZONE}:{}", net.port) };
+            agents.push(Agent::new(&home, index, name, seed));
+        }
+        let screen = Screen::new(agents.iter().map(|agent| agent.name.clone()));
+        let events = Vec::new();
+        Ok(Self { agents, dns, screen, events, outputs, output_sender, net, home })
+    }
+
+    /// Starts an agent at `place`, which selects its addresses. It is the index of the agent, or
+    /// [`MOVED`] after a move.
+    pub(super) fn start(&mut self, index: usize, place: usize) -> anyhow::Result<()> {
+        let mut bind = self.net.addrs(place);
+        if self.net.has_v6 && index + 1 == AGENTS {
+            // The last agent uses only IPv6, so that it depends on AAAA records.
+            bind.remove(0);
+        }
+        self.screen.rows[index].start();
+        self.agents[index].start(&self.home, bind, &self.output_sender)
+    }
+
+    /// Returns a description of each agent that ended unexpectedly, with its last log lines. It may
+    /// explain another error.
+    pub(super) async fn ended_agents(&mut self) -> Vec<String> {
+        let mut ended = Vec::new();
+        for agent in &mut self.agents {
+            ended.extend(agent.unexpected_end().await);
+        }
+        ended
+    }
+
+    /// Stops all agents in parallel.
+    pub(super) async fn clear(&mut self) {
+        let mut ends = Vec::new();
+        for mut agent in self.agents.drain(..) {
+            ends.push(tokio::spawn(async move { agent.stop().await }));
+        }
+        // No more events are read. Closing the channel keeps agents from blocking on it.
+        self.outputs.close();
+        for end in ends {
+            _ = end.await;
+        }
+    }
+
+    /// Publishes the DNS records of all running agents: an SRV record with all of them, and their
+    /// addresses under the name of the zone.
+    pub(super) fn publish(&mut self) {
+        let mut entries = Vec::new();
+        let mut hosts = Vec::new();
+        // A seed with an address record has no port of its own.
+        let mut ips = BTreeSet::new();
+        for agent in self.agents.iter().filter(|agent| agent.child.is_some()) {
+            let host = format!("{}.{ZONE}", agent.name.split('@').next().unwrap_or_default());
+            // An SRV record has one port per target, so both families must use the same port.
+            let port = agent.addrs[0].port();
+            entries.push(Entry::service(SERVICE, port, &host));
+            for addr in &agent.addrs {
+                if addr.port() == port {
+                    hosts.push(Entry::address(&host, addr.ip()));
+                }
+                if addr.port() == self.net.port {
+                    ips.insert(addr.ip());
+                }
+            }
+        }
+        for ip in ips {
+            entries.push(Entry::address(ZONE, ip));
+        }
+        entries.extend(hosts);
+        self.dns.publish(&entries);
+    }
+
+    /// Waits until each agent in `group` sees exactly that group.
+    pub(super) async fn until_view(&mut self, group: &[usize]) -> anyhow::Result<()> {
+        self.until(|stage| stage.sees_exactly(group)).await
+    }
+
+    /// Lets some time pass. Events still update the table.
+    pub(super) async fn pause(&mut self, time: Duration) -> anyhow::Result<()> {
+        tokio::time::timeout(time, self.until(|_| false)).await.unwrap_or(Ok(()))
+    }
+
+    /// Returns whether each agent in `group` sees all others in it as alive and no other agent as
+    /// up.
+    pub(super) fn sees_exactly(&self, group: &[usize]) -> bool {
+        for &observer in group {
+            for peer in 0..AGENTS {
+                let is_as_wanted = match self.screen.rows[observer].view[peer] {
+                    _ if peer == observer => true,
+                    Some("alive") => group.contains(&peer),
+                    Some("suspect") => false,
+                    _ => !group.contains(&peer),
+                };
+                if !is_as_wanted {
+                    return false;
+                }
+            }
+        }
+        true
+    }
+
+    /// Waits until `done` returns true. It is called after each event.
+    ///
+    /// # Errors
+    /// If an agent ends unexpectedly.
+    pub(super) async fn until(&mut self, done: impl Fn(&Self) -> bool) -> anyhow::Result<()> {
+        while !done(self) {
+            match self.outputs.recv().await {
+                Some(Output::Event(event)) => self.add(event)?,
+                Some(Output::Ended { agent, run }) => {
+                    let Agent { name, child, run: last_run, .. } = &self.agents[agent];
+                    let is_unexpected = child.is_some() && run == *last_run;
+                    ensure!(!is_unexpected, "{name} has closed its output");
+                }
+                None => bail!("all agents have ended"),
+            }
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, event: EventLine) -> anyhow::Result<()> {
+        let Some(peer) = &event.peer else { return Ok(()) };
+        let observer = self.index(&event.node)?;
+        let peer = self.index(peer)?;
+        if let Some(seen) = seen_after(&event.event) {
+            self.screen.rows[observer].view[peer] = Some(seen);
+        }
+        self.screen.refresh()?;
+        self.events.push(event);
+        Ok(())
+    }
+
+    fn index(&self, name: &str) -> anyhow::Result<usize> {
+        let index = self.agents.iter().position(|agent| agent.name == name);
+        index.with_context(|| format!("an event about {name}, which is no agent of the demo"))
+    }
+}
+
+/// The addresses that the agents may use.
+pub(super) struct Net {
+    port: u16,
+    /// Whether this host has IPv6.
+    pub(super) has_v6: bool,
+}
+
+impl Net {
+    /// Finds ports that are free for all agents, outside the range of ephemeral ports.
+    fn look() -> anyhow::Result<Self> {
+        const PORTS: std::ops::Range<u16> = 20_000..30_000;
+        const TRIES: usize = 100;
+        let has_v6 = UdpSocket::bind((Ipv6Addr::LOCALHOST, 0)).is_ok();
+        for _ in 0..TRIES {
+            let net = Self { port: rand::rng().random_range(PORTS), has_v6 };
+            let mut addrs = (0..AGENTS).chain([MOVED]).flat_map(|place| net.addrs(place));
+            if addrs.all(|addr| UdpSocket::bind(addr).is_ok()) {
+                return Ok(net);
+            }
+        }
+        bail!("found no free UDP ports on loopback")
+    }
+
+    /// Returns the addresses of a place, IPv4 first. All of 127.0.0.0/8 is loopback, but only one IPv6 address, so there the
+    /// ports differ.
+    fn addrs(&self, place: usize) -> Vec<SocketAddr> {
+        let number = u8::try_from(place).expect("at most MOVED");
+        let mut addrs = vec![(Ipv4Addr::new(127, 0, 0, number + 1), self.port).into()];
+        if self.has_v6 {
+            addrs.push((Ipv6Addr::LOCALHOST, self.port + u16::from(number)).into());
+        }
+        addrs
+    }
+}

@@ -1,0 +1,243 @@
+//! The steps of the demo. Each fails if the expected event does not happen.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, SystemTime};
+
+use anyhow::{Context, bail, ensure};
+
+use super::environment::{AGENTS, MOVED, Stage, ZONE};
+use super::table::print;
+use crate::api::wire::{EventKind, EventLine, StatusReport, unix_nanos};
+
+/// The time to read the title of a step before it runs, and its result afterwards.
+const READING_TIME: Duration = Duration::from_secs(2);
+
+/// How often the demo asks an agent for its status while it waits for a change.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The number of lifelines that each agent opens in a cluster of five.
+const LIFELINES: u64 = 3;
+
+/// The agent that is killed, and the agent that leaves.
+const VICTIM: usize = 2;
+const LEAVER: usize = 3;
+
+/// The two sides of the partition.
+const SIDES: [&[usize]; 2] = [&[0, 1], &[2, 3, 4]];
+
+const ALL: [usize; AGENTS] = [0, 1, 2, 3, 4];
+
+/// Runs all steps.
+pub(super) async fn play(stage: &mut Stage) -> anyhow::Result<()> {
+    print(&format!(
+        "This demo runs five agents on loopback, and a DNS server for {ZONE}.\n\
+         Each row of a table shows how one agent sees the others.\n"
+    ))?;
+    start(stage).await.context("starting the agents")?;
+    let formed = form(stage).await.context("forming the cluster")?;
+    let detected = crash(stage).await.context("detecting the crash")?;
+    let back = restart(stage).await.context("restarting the crashed agent")?;
+    let cut = partition(stage).await.context("partitioning the cluster")?;
+    let healed = heal(stage).await.context("healing the partition")?;
+    let left = leave(stage).await.context("leaving the cluster")?;
+    stage.screen.title("Summary")?;
+    for (what, took) in [
+        ("to form a cluster from DNS", formed),
+        ("to detect a crash", detected),
+        ("to rejoin at a new address", back),
+        ("to detect a partition", cut),
+        ("to heal the partition", healed),
+        ("to announce a leave", left),
+    ] {
+        print(&format!("{:>10}  {what}\n", short(took)))?;
+    }
+    Ok(())
+}
+
+/// Starts five agents. Their only seed is a name without records.
+async fn start(stage: &mut Stage) -> anyhow::Result<()> {
+    stage
+        .screen
+        .begin_step("1. Five agents start. Their only seed is a DNS name without records.")?;
+    let mut pids = Vec::new();
+    for n in ALL {
+        stage.start(n, n)?;
+        pids.push(stage.agents[n].pid().to_string());
+    }
+    stage.until(|stage| count(stage, &EventKind::Ready) == AGENTS).await?;
+    // The name of the zone exists, so DNS answers "no data" for it and "no such name" for the
+    // others.
+    until_status(stage, |status| {
+        status.seeds.iter().any(|seed| seed.last == "no_such_name" || seed.last == "no_data")
+    })
+    .await?;
+    end_step(stage, &format!("Each agent is alone. Process IDs: {}.", pids.join(", "))).await
+}
+
+async fn form(stage: &mut Stage) -> anyhow::Result<f64> {
+    let kinds = if stage.net.has_v6 { "SRV, A and AAAA" } else { "SRV and A" };
+    let title = format!("2. DNS gets {kinds} records. The agents find them when they retry.");
+    let step = Step::begin(stage, &title).await?;
+    stage.publish();
+    stage.until_view(&ALL).await?;
+    let took = step.last_event(stage);
+    // Without lifelines, the crash in the next step would only show at the next probe.
+    until_status(stage, |status| status.counters.get("lifelines_opened") >= Some(&LIFELINES))
+        .await?;
+    end_step(stage, &format!("All five see each other after {}.", short(took))).await?;
+    Ok(took)
+}
+
+async fn crash(stage: &mut Stage) -> anyhow::Result<f64> {
+    let name = stage.agents[VICTIM].name.clone();
+    let title = format!("3. {name} is killed with SIGKILL, so it cannot tell anyone.");
+    let step = Step::begin(stage, &title).await?;
+    stage.agents[VICTIM].kill().await?;
+    stage.screen.rows[VICTIM].gone = Some("killed");
+    stage.until_view(&all_but(VICTIM)).await?;
+    let took = step.last_report(stage, &EventKind::Down, &name)?;
+    end_step(stage, &format!("All four others detect the crash within {}.", short(took))).await?;
+    Ok(took)
+}
+
+async fn restart(stage: &mut Stage) -> anyhow::Result<f64> {
+    let name = stage.agents[VICTIM].name.clone();
+    let title = format!("4. {name} restarts with the same name, at a new address.");
+    let step = Step::begin(stage, &title).await?;
+    let old = stage.agents[VICTIM].addrs[0].ip();
+    stage.start(VICTIM, MOVED)?;
+    stage.publish();
+    let new = stage.agents[VICTIM].addrs[0].ip();
+    stage.until_view(&ALL).await?;
+    let took = step.last_report(stage, &EventKind::Up, &name)?;
+    let result = format!("All see it at {new} instead of {old} after {}.", short(took));
+    end_step(stage, &result).await?;
+    Ok(took)
+}
+
+async fn partition(stage: &mut Stage) -> anyhow::Result<f64> {
+    let title = "5. A network partition cuts node1 and node2 off from the other three.";
+    let step = Step::begin(stage, title).await?;
+    let [left, right] = SIDES;
+    for (side, other) in [(left, right), (right, left)] {
+        let mut addrs = Vec::new();
+        for &index in other {
+            addrs.extend_from_slice(&stage.agents[index].addrs);
+        }
+        for &index in side {
+            stage.agents[index].client()?.block(addrs.clone()).await?;
+        }
+    }
+    // Check both sides together: events of one side arrive while the other is not ready.
+    stage.until(|stage| SIDES.iter().all(|side| stage.sees_exactly(side))).await?;
+    let took = step.last_event(stage);
+    end_step(stage, &format!("Each side reports the other down after {}.", short(took))).await?;
+    Ok(took)
+}
+
+async fn heal(stage: &mut Stage) -> anyhow::Result<f64> {
+    let title = "6. The partition ends. The agents keep retrying the members that they lost.";
+    let step = Step::begin(stage, title).await?;
+    for agent in &stage.agents {
+        agent.client()?.block(Vec::new()).await?;
+    }
+    stage.until_view(&ALL).await?;
+    let took = step.last_event(stage);
+    end_step(stage, &format!("All five see each other again after {}.", short(took))).await?;
+    Ok(took)
+}
+
+async fn leave(stage: &mut Stage) -> anyhow::Result<f64> {
+    let name = stage.agents[LEAVER].name.clone();
+    let step = Step::begin(stage, &format!("7. {name} leaves the cluster gracefully.")).await?;
+    stage.agents[LEAVER].client()?.leave().await?;
+    stage.screen.rows[LEAVER].gone = Some("left");
+    stage.agents[LEAVER].wait().await?;
+    stage.until_view(&all_but(LEAVER)).await?;
+    let took = step.last_report(stage, &EventKind::Left, &name)?;
+    let result =
+        format!("All four others know within {}, and none reports a failure.", short(took));
+    end_step(stage, &result).await?;
+    Ok(took)
+}
+
+/// Prints the result of a step, and leaves time to read it.
+async fn end_step(stage: &mut Stage, result: &str) -> anyhow::Result<()> {
+    stage.screen.end_step(result)?;
+    stage.pause(READING_TIME).await
+}
+
+/// Waits until the status of each agent has met a condition.
+async fn until_status(
+    stage: &mut Stage,
+    is_done: impl Fn(&StatusReport) -> bool,
+) -> anyhow::Result<()> {
+    for n in ALL {
+        let client = stage.agents[n].client()?;
+        while !is_done(&client.status().await?) {
+            stage.pause(POLL_INTERVAL).await?;
+        }
+    }
+    Ok(())
+}
+
+fn count(stage: &Stage, kind: &EventKind) -> usize {
+    stage.events.iter().filter(|event| event.event == *kind).count()
+}
+
+fn all_but(absent: usize) -> Vec<usize> {
+    ALL.into_iter().filter(|&n| n != absent).collect()
+}
+
+/// A step that has begun.
+struct Step {
+    began: SystemTime,
+    /// The number of events before it.
+    before: usize,
+}
+
+impl Step {
+    /// Prints the title of the step, and leaves time to read it.
+    async fn begin(stage: &mut Stage, title: &str) -> anyhow::Result<Self> {
+        stage.screen.begin_step(title)?;
+        stage.pause(READING_TIME).await?;
+        Ok(Self { began: SystemTime::now(), before: stage.events.len() })
+    }
+
+    /// Returns the events since the step has begun.
+    fn events<'a>(&self, stage: &'a Stage) -> &'a [EventLine] {
+        &stage.events[self.before..]
+    }
+
+    fn seconds_until(&self, event: &EventLine) -> f64 {
+        Duration::from_nanos(event.t.saturating_sub(unix_nanos(self.began))).as_secs_f64()
+    }
+
+    /// Returns after how many seconds the last event has happened.
+    fn last_event(&self, stage: &Stage) -> f64 {
+        self.events(stage).iter().map(|event| self.seconds_until(event)).fold(0.0, f64::max)
+    }
+
+    /// Returns after how many seconds all other agents have reported `kind` about `peer`. Fails if one did not, or if a
+    /// running agent was reported as down.
+    fn last_report(&self, stage: &Stage, kind: &EventKind, peer: &str) -> anyhow::Result<f64> {
+        let mut times = BTreeMap::new();
+        for event in self.events(stage) {
+            let about = event.peer.as_deref().unwrap_or_default();
+            if event.event == *kind && about == peer {
+                times.entry(&event.node).or_insert_with(|| self.seconds_until(event));
+            } else if event.event == EventKind::Down {
+                // All other agents live.
+                bail!("{} reported {about} down, although it runs", event.node);
+            }
+        }
+        let others = AGENTS - 1;
+        ensure!(times.len() == others, "{} of {others} agents have reported it", times.len());
+        Ok(times.into_values().fold(0.0, f64::max))
+    }
+}
+
+/// Formats a duration.
+fn short(seconds: f64) -> String {
+    if seconds < 1.0 { format!("{:.0} ms", seconds * 1e3) } else { format!("{seconds:.2} s") }
+}

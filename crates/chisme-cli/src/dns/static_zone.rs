@@ -1,0 +1,101 @@
+//! A zone with given records, for the demo. An agent answers from what it knows instead.
+
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context;
+use hickory_proto::op::ResponseCode;
+use hickory_proto::rr::RecordType;
+use parking_lot::Mutex;
+
+use super::names::Domain;
+use super::response::{self, Transport};
+use super::server::Sockets;
+use super::zone::{Answer, Record, Target, Zone, before};
+
+/// How long a resolver may keep a record.
+const TTL: Duration = Duration::from_secs(5);
+
+/// A DNS server for one zone, on a free port of loopback. Its records can change while it runs.
+pub(crate) struct FixedZone {
+    /// The address of the server, for both UDP and TCP.
+    pub(crate) addr: SocketAddr,
+    entries: Arc<Mutex<Vec<Entry>>>,
+}
+
+/// A record, and the name that it belongs to.
+#[derive(Clone, Debug)]
+pub(crate) struct Entry {
+    name: String,
+    record: Record,
+}
+
+impl FixedZone {
+    /// Starts a server for an empty zone.
+    pub(crate) async fn start(domain: &str) -> anyhow::Result<Self> {
+        let domain = Domain::parse(domain).context("the zone needs a valid name")?;
+        let zone = Zone::new(&domain, "", TTL);
+        let sockets = Sockets::bind((Ipv4Addr::LOCALHOST, 0).into())
+            .await
+            .context("cannot bind a port for the DNS server")?;
+        let addr = sockets.local_addr()?;
+        let entries: Arc<Mutex<Vec<Entry>>> = Arc::default();
+        let published = Arc::clone(&entries);
+        sockets.serve(move |message, transport| {
+            let entries = published.lock();
+            answer(&zone, &entries, message, transport)
+        })?;
+        Ok(Self { addr, entries })
+    }
+
+    /// Replaces all records.
+    pub(crate) fn publish(&self, entries: &[Entry]) {
+        *self.entries.lock() = entries.to_vec();
+    }
+}
+
+/// Returns the answer to a message, or none if it deserves none.
+fn answer(zone: &Zone, entries: &[Entry], message: &[u8], transport: Transport) -> Option<Vec<u8>> {
+    let question = match response::read(message) {
+        Ok(question) => question,
+        Err(refusal) => return refusal,
+    };
+    let mut answer = Answer { code: ResponseCode::Refused, records: Vec::new(), zone_at: None };
+    if question.refusal().is_none() && before(&question.name, &zone.domain).is_some() {
+        let mut is_known = question.name == zone.domain;
+        for entry in entries.iter().filter(|entry| entry.name == question.name) {
+            is_known = true;
+            if entry.kind() == question.kind {
+                answer.records.push(entry.record.clone());
+            }
+        }
+        answer.code = if is_known { ResponseCode::NoError } else { ResponseCode::NXDomain };
+        answer.zone_at = Some(question.name.len() - zone.domain.len());
+    }
+    Some(response::write(&question, &answer, zone, transport))
+}
+
+impl Entry {
+    /// Returns an A or AAAA record.
+    pub(crate) fn address(name: &str, ip: IpAddr) -> Self {
+        Self { name: name.to_owned(), record: Record::Address(ip) }
+    }
+
+    /// Returns an SRV record: `target` offers the service `name` on `port`.
+    pub(crate) fn service(name: &str, port: u16, target: &str) -> Self {
+        let name_of_target = target.to_owned();
+        let target =
+            Target { priority: 0, weight: 0, port, name: name_of_target, addrs: Vec::new() };
+        Self { name: name.to_owned(), record: Record::Target(target) }
+    }
+
+    const fn kind(&self) -> RecordType {
+        match &self.record {
+            Record::Address(IpAddr::V4(_)) => RecordType::A,
+            Record::Address(IpAddr::V6(_)) => RecordType::AAAA,
+            Record::Target(_) => RecordType::SRV,
+            Record::Start => RecordType::SOA,
+        }
+    }
+}

@@ -1,0 +1,186 @@
+//! Decides what the answer to a question is.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use hickory_proto::op::ResponseCode;
+use hickory_proto::rr::RecordType;
+
+use super::directory::{Directory, Instance};
+use super::names::{self, Domain};
+use super::response::{Question, SMALLEST_RECORD};
+
+/// The names below a domain.
+pub(super) struct Zone {
+    /// The domain, in lower case.
+    pub(super) domain: String,
+    /// How long clients may keep an answer, in seconds.
+    pub(super) ttl: u32,
+    /// The parts of the domain that have services or members.
+    branches: Vec<Branch>,
+}
+
+struct Branch {
+    domain: String,
+    has: Content,
+}
+
+#[derive(Clone, Copy)]
+enum Content {
+    Services,
+    Members,
+}
+
+/// An answer, before it is written.
+pub(super) struct Answer {
+    pub(super) code: ResponseCode,
+    /// Records of the name that was asked for.
+    pub(super) records: Vec<Record>,
+    /// Where in this name the zone begins that it belongs to, in bytes. None if it belongs to another server.
+    pub(super) zone_at: Option<usize>,
+}
+
+/// A record.
+#[derive(Clone, Debug)]
+pub(super) enum Record {
+    /// A or AAAA.
+    Address(IpAddr),
+    /// SRV, with the addresses of its target.
+    Target(Target),
+    /// SOA.
+    Start,
+}
+
+/// Where to reach an instance of a service.
+#[derive(Clone, Debug)]
+pub(super) struct Target {
+    pub(super) priority: u16,
+    pub(super) weight: u16,
+    pub(super) port: u16,
+    pub(super) name: String,
+    pub(super) addrs: Vec<IpAddr>,
+}
+
+impl Zone {
+    pub(super) fn new(domain: &Domain, cluster: &str, ttl: Duration) -> Self {
+        let domain = domain.to_string();
+        let cluster = cluster.to_ascii_lowercase();
+        let mut branches = Vec::new();
+        // Clients of Consul may name their data centre. Here, this is the cluster.
+        for place in [String::new(), format!("{cluster}."), format!("{cluster}.dc.")] {
+            let services = format!("service.{place}{domain}");
+            let members = format!("node.{place}{domain}");
+            branches.push(Branch { domain: services, has: Content::Services });
+            branches.push(Branch { domain: members, has: Content::Members });
+        }
+        Self { domain, ttl: u32::try_from(ttl.as_secs()).unwrap_or(u32::MAX), branches }
+    }
+
+    /// Answers a question. The answer may have a few more records than fit into `limit` bytes.
+    pub(super) fn answer(
+        &self,
+        directory: &Directory,
+        question: &Question,
+        limit: usize,
+    ) -> Answer {
+        let name = question.name.as_str();
+        if let Some(code) = question.refusal() {
+            return Answer { code, records: Vec::new(), zone_at: None };
+        }
+        if before(name, &self.domain).is_none() {
+            return Answer { code: ResponseCode::Refused, records: Vec::new(), zone_at: None };
+        }
+        // If a resolver forwards only `service.consul`, it rejects an SOA record of `consul`.
+        let mut zone = &self.domain;
+        let mut records = None;
+        for branch in &self.branches {
+            if let Some(name) = before(name, &branch.domain) {
+                zone = &branch.domain;
+                records = self.find(directory, branch.has, name, question.kind, limit);
+                break;
+            }
+        }
+        if name == zone {
+            let has_start = matches!(question.kind, RecordType::SOA | RecordType::ANY);
+            records = Some(if has_start { vec![Record::Start] } else { Vec::new() });
+        }
+        if records.is_none() && self.branches.iter().any(|b| before(&b.domain, name).is_some()) {
+            // There are longer names that end with this one.
+            records = Some(Vec::new());
+        }
+        let code = if records.is_some() { ResponseCode::NoError } else { ResponseCode::NXDomain };
+        let zone_at = Some(name.len() - zone.len());
+        Answer { code, records: records.unwrap_or_default(), zone_at }
+    }
+
+    /// Returns the records of a name. None if there is no such name.
+    fn find(
+        &self,
+        directory: &Directory,
+        content: Content,
+        name: &str,
+        kind: RecordType,
+        limit: usize,
+    ) -> Option<Vec<Record>> {
+        // One more than fits shows that the answer is not complete.
+        let most = limit / SMALLEST_RECORD + 1;
+        match content {
+            Content::Members => {
+                let members = directory.member(name)?;
+                let addrs = members.iter().flat_map(|member| member.endpoints.iter());
+                Some(addresses(addrs.map(|addr| addr.ip()), kind, most))
+            }
+            Content::Services if kind == RecordType::SRV => {
+                let instances = directory.instances(name)?;
+                let targets = instances.iter().filter_map(|instance| self.target(instance));
+                Some(targets.take(most).map(Record::Target).collect())
+            }
+            Content::Services => {
+                let instances = directory.instances(name)?;
+                let addrs = instances.iter().flat_map(|one| one.member.endpoints.iter());
+                Some(addresses(addrs.map(|addr| addr.ip()), kind, most))
+            }
+        }
+    }
+
+    /// Returns where to reach an instance. None if it has no port or no address.
+    fn target(&self, instance: &Instance<'_>) -> Option<Target> {
+        let Instance { member, service, priority, .. } = instance;
+        let addrs: Vec<IpAddr> = member.endpoints.iter().map(|addr| addr.ip()).collect();
+        if service.port == 0 || addrs.is_empty() {
+            return None;
+        }
+        let name = format!("{}.node.{}", names::of_member(&member.name), self.domain);
+        let weight = service.weight;
+        let port = service.port;
+        Some(Target { priority: *priority, weight, port, name, addrs })
+    }
+}
+
+/// Returns the records of this type for the addresses, each once.
+fn addresses(addrs: impl Iterator<Item = IpAddr>, kind: RecordType, most: usize) -> Vec<Record> {
+    let mut known = BTreeSet::new();
+    let mut records = Vec::new();
+    for addr in addrs {
+        let is_asked_for = match kind {
+            RecordType::A => addr.is_ipv4(),
+            RecordType::AAAA => addr.is_ipv6(),
+            RecordType::ANY => true,
+            _ => false,
+        };
+        if is_asked_for && known.insert(addr) {
+            records.push(Record::Address(addr));
+        }
+        if records.len() == most {
+            break;
+        }
+    }
+    records
+}
+
+/// Returns the part of a name before a domain: empty if they are equal, none if the name ends otherwise.
+pub(super) fn before<'a>(name: &'a str, domain: &str) -> Option<&'a str> {
+    let rest = name.strip_suffix(domain)?;
+    if rest.is_empty() { Some(rest) } else { rest.strip_suffix('.') }
+}

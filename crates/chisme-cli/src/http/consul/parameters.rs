@@ -1,0 +1,189 @@
+//! The parameters of a client of Consul.
+
+use std::time::Duration;
+
+use axum::extract::{FromRequestParts, Query};
+use axum::http::StatusCode;
+use axum::http::request::Parts;
+use axum::response::{IntoResponse, Response};
+use chisme::form::parse_duration;
+use chisme::{ServiceStatus, Snapshot};
+
+use super::Discovery;
+use super::rows::tags;
+use crate::http::request_limits::problem;
+use crate::http::service_entries::{Entry, entries};
+
+/// How long a request waits for a change at most. Clients of Consul ask for minutes and accept an earlier answer, and the API
+/// gives each answer up after 25 s.
+const MAX_WAIT: Duration = Duration::from_secs(20);
+
+/// The maximum number of `tag` and `node-meta` parameters together. Each is compared with each instance.
+const MAX_FILTERS: usize = 32;
+
+/// What a client of Consul asks for, besides the path.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct ConsulQuery {
+    /// The index of the answer that the client has.
+    pub(super) known: Option<u64>,
+    /// How long it waits for another answer.
+    pub(super) wait: Duration,
+    /// The tags that a service must have, all of them.
+    tags: Vec<String>,
+    /// The tags that a member must have, by key.
+    member_tags: Vec<(String, String)>,
+    /// Whether it wants only instances that run.
+    only_passing: bool,
+}
+
+impl ConsulQuery {
+    /// Reads the parameters. `cluster` is the name of the cluster, which clients take for the name of a datacenter.
+    fn parse(parameters: Vec<(String, String)>, cluster: &str) -> Result<Self, String> {
+        let mut query = Self {
+            known: None,
+            wait: MAX_WAIT,
+            tags: Vec::new(),
+            member_tags: Vec::new(),
+            only_passing: false,
+        };
+        for (key, value) in parameters {
+            match key.as_str() {
+                "passing" => query.only_passing = parse_switch(&value)?,
+                // As in Consul, these count as missing if they are empty.
+                _ if value.is_empty() => {}
+                "index" => query.known = Some(parse_index(&value)?),
+                "wait" => query.wait = parse_wait(&value)?,
+                "tag" => query.tags.push(value),
+                "node-meta" => {
+                    let (key, value) = value.split_once(':').unwrap_or((&value, ""));
+                    query.member_tags.push((key.to_owned(), value.to_owned()));
+                }
+                "dc" if value != cluster => {
+                    return Err(format!(
+                        "unknown datacenter {value:?}: expected {cluster:?}, the name of this cluster"
+                    ));
+                }
+                "filter" => {
+                    return Err("filter is not supported: use tag or node-meta".to_owned());
+                }
+                // The others choose among the servers of Consul, or how old an answer may be. This agent always answers with
+                // its present view.
+                _ => {}
+            }
+        }
+        if query.tags.len() + query.member_tags.len() > MAX_FILTERS {
+            return Err(format!(
+                "too many filters: expected at most {MAX_FILTERS} tag and node-meta parameters"
+            ));
+        }
+        Ok(query)
+    }
+
+    /// Returns what the client asks for: entries of one service, or of all.
+    pub(super) fn select<'a>(&self, snapshot: &'a Snapshot, name: Option<&str>) -> Vec<Entry<'a>> {
+        let mut entries = entries(snapshot, name);
+        entries.retain(|entry| self.includes(entry));
+        entries
+    }
+
+    fn includes(&self, entry: &Entry<'_>) -> bool {
+        if self.only_passing && entry.service.status != ServiceStatus::Running {
+            return false;
+        }
+        for (key, value) in &self.member_tags {
+            if entry.member.record.tags.get(key) != Some(value) {
+                return false;
+            }
+        }
+        if self.tags.is_empty() {
+            return true;
+        }
+        let present = tags(entry.service);
+        // Consul ignores the case, too.
+        self.tags.iter().all(|tag| present.iter().any(|one| one.eq_ignore_ascii_case(tag)))
+    }
+}
+
+fn parse_index(text: &str) -> Result<u64, String> {
+    text.parse().map_err(|_| {
+        format!(
+            "invalid index {text:?}: expected the number in X-Consul-Index of an earlier answer"
+        )
+    })
+}
+
+fn parse_wait(text: &str) -> Result<Duration, String> {
+    match parse_duration(text) {
+        // Consul takes 0 for its default, too.
+        Ok(Duration::ZERO) => Ok(MAX_WAIT),
+        Ok(wait) => Ok(wait.min(MAX_WAIT)),
+        Err(_) => Err(format!("invalid wait {text:?}: expected a time such as 10s or 5m")),
+    }
+}
+
+/// Reads a parameter that is also on without a value.
+fn parse_switch(text: &str) -> Result<bool, String> {
+    match text {
+        "" | "1" | "true" => Ok(true),
+        "0" | "false" => Ok(false),
+        _ => Err(format!("invalid passing {text:?}: expected true or false")),
+    }
+}
+
+impl FromRequestParts<Discovery> for ConsulQuery {
+    type Rejection = Response;
+
+    async fn from_request_parts(parts: &mut Parts, state: &Discovery) -> Result<Self, Response> {
+        let Query(parameters) =
+            Query::try_from_uri(&parts.uri).map_err(IntoResponse::into_response)?;
+        Self::parse(parameters, &state.agent.cluster_name)
+            .map_err(|error| problem(StatusCode::BAD_REQUEST, error))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(text: &str) -> Result<ConsulQuery, String> {
+        let uri = format!("/?{text}").parse().expect("an address");
+        let Query(parameters) = Query::try_from_uri(&uri).expect("parameters");
+        ConsulQuery::parse(parameters, "blue")
+    }
+
+    /// These are the requests of Consul's library for Go.
+    #[test]
+    fn parameters_of_consul_clients_are_understood() {
+        let query = parse(
+            "dc=blue&index=7&node-meta=zone%3Aeu-1&passing=1&stale=&tag=a&tag=b%3Dc&wait=1500ms",
+        );
+        let expected = ConsulQuery {
+            known: Some(7),
+            wait: Duration::from_millis(1500),
+            tags: vec!["a".to_owned(), "b=c".to_owned()],
+            member_tags: vec![("zone".to_owned(), "eu-1".to_owned())],
+            only_passing: true,
+        };
+        assert_eq!(query, Ok(expected));
+        for long in ["wait=120000ms", "wait=1m0s", "wait=0s", "wait=", "index=&cached="] {
+            assert_eq!(parse(long), parse(""), "{long}");
+        }
+    }
+
+    #[test]
+    fn invalid_parameter_is_quoted() {
+        for (text, part) in [
+            ("index=-1", "invalid index \"-1\""),
+            ("wait=10", "invalid wait \"10\""),
+            ("wait=18446744073709551615s1000ms", "invalid wait"),
+            (&"tag=a&".repeat(MAX_FILTERS + 1), "at most 32"),
+            ("wait=-1s", "such as 10s"),
+            ("passing=maybe", "invalid passing \"maybe\""),
+            ("dc=green", "expected \"blue\""),
+            ("filter=Node+%3D%3D+a", "filter is not supported"),
+        ] {
+            let error = parse(text).expect_err(text);
+            assert!(error.contains(part), "{error}");
+        }
+    }
+}

@@ -1,0 +1,104 @@
+//! The form of Prometheus' HTTP service discovery, `http_sd_configs`.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use axum::extract::{Path, State};
+use axum::response::Response;
+use chisme::Instance;
+use serde::Serialize;
+
+use super::consul::Discovery;
+use super::json_list::list;
+use super::service_entries::{entries, keys};
+
+/// The start of all labels. Prometheus drops labels that start with `__` after relabeling, so a tag that changes does not start
+/// new time series unless the user has asked for it.
+const PREFIX: &str = "__meta_chisme_";
+
+/// An instance of a service, with its labels.
+#[derive(Debug, Serialize)]
+struct TargetGroup {
+    targets: [SocketAddr; 1],
+    labels: BTreeMap<String, String>,
+}
+
+/// Answers with the instances of all services.
+pub(super) async fn targets(State(discovery): State<Discovery>) -> Response {
+    answer(&discovery, None)
+}
+
+/// Answers with the instances of one service.
+pub(super) async fn targets_of_service(
+    State(discovery): State<Discovery>,
+    Path(name): Path<String>,
+) -> Response {
+    answer(&discovery, Some(&name))
+}
+
+/// Lists instances in any status, because the metrics of a service that fails are the most interesting ones.
+fn answer(discovery: &Discovery, name: Option<&str>) -> Response {
+    let snapshot = discovery.agent.cluster.snapshot();
+    let keys = keys(&entries(&snapshot, name));
+    list(&discovery.agent.cluster, snapshot, keys, |snapshot, key| {
+        TargetGroup::new(key.instance(snapshot)?)
+    })
+}
+
+impl TargetGroup {
+    /// Returns None if the service has no port.
+    fn new(instance: Instance) -> Option<Self> {
+        let addr = instance.addr()?;
+        let Instance { member, service } = instance;
+        let mut labels = BTreeMap::from([
+            (format!("{PREFIX}service"), service.name),
+            (format!("{PREFIX}node"), member.name.to_string()),
+            (format!("{PREFIX}status"), service.status.to_string()),
+            (format!("{PREFIX}version"), service.version),
+        ]);
+        for (key, value) in &member.record.tags {
+            labels.insert(label("tag", key), value.clone());
+        }
+        for (key, value) in service.metadata {
+            labels.insert(label("metadata", &key), value);
+        }
+        Some(Self { targets: [addr], labels })
+    }
+}
+
+/// Returns the label for a key. Prometheus allows ASCII letters, digits and `_` in it.
+fn label(kind: &str, key: &str) -> String {
+    let key = key.replace(|character: char| !character.is_ascii_alphanumeric(), "_");
+    format!("{PREFIX}{kind}_{key}")
+}
+
+#[cfg(test)]
+mod tests {
+    use chisme::{Endpoints, Member, Record, Service};
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn tags_and_metadata_become_labels() {
+        let mut member = Member::started("n1@host", 1);
+        member.endpoints = Endpoints::one(([10, 0, 0, 7], 4747).into());
+        let tags = BTreeMap::from([("rack.no-é".to_owned(), "b7".to_owned())]);
+        member.record = Record::default().with_tags(tags).into();
+        let service = Service::new("web", 80).version("2.3").metadata("proto", "grpc");
+        let group = TargetGroup::new(Instance { member: member.clone(), service });
+        let expected = json!({
+            "targets": ["10.0.0.7:80"],
+            "labels": {
+                "__meta_chisme_service": "web",
+                "__meta_chisme_node": "n1@host",
+                "__meta_chisme_status": "running",
+                "__meta_chisme_version": "2.3",
+                "__meta_chisme_tag_rack_no__": "b7",
+                "__meta_chisme_metadata_proto": "grpc",
+            }
+        });
+        assert_eq!(serde_json::to_value(group).expect("JSON"), expected);
+        assert!(TargetGroup::new(Instance { member, service: Service::new("job", 0) }).is_none());
+    }
+}

@@ -1,0 +1,182 @@
+//! Decides on which thread a request is served, and turns its panic into an error response.
+//!
+//! Anybody may read, so each read runs on the listener's worker thread, where client addresses take turns. That includes
+//! its response body, one chunk for each turn. Probes and writes, such as the renewal of a lease, do not wait for a turn.
+
+use axum::BoxError;
+use axum::body::{Body, BodyDataStream, Bytes, HttpBody};
+use axum::extract::{Extension, Request};
+use axum::http::StatusCode;
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use futures_util::stream::{self, Fuse};
+use futures_util::{FutureExt, StreamExt};
+
+use super::request_limits::problem;
+use super::response_memory::Retained;
+use crate::listener::Client;
+use crate::process::panics::{self, Panicked};
+
+/// The paths that liveness and readiness probes use. Their handlers must stay cheap.
+const PROBES: [&str; 2] = ["/v1/health", "/ready"];
+
+/// A chunk of a response ends with the row or event that reaches this size in bytes.
+const CHUNK_BYTES: usize = 8 * 1024;
+
+/// The rest of a response body.
+struct Chunks {
+    body: Fuse<BodyDataStream>,
+    client: Client,
+    /// None for a stream of events, which holds no snapshot.
+    retained: Option<Retained>,
+}
+
+/// The middleware.
+pub(super) async fn schedule(
+    Extension(client): Extension<Client>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let takes_turns = request.method().is_safe() && !PROBES.contains(&request.uri().path());
+    let served = if takes_turns {
+        let response = client.drive(next.run(request)).await;
+        response.map(|response| send_in_turns(response, client))
+    } else {
+        panics::isolate_async(next.run(request)).await
+    };
+    served.into_response()
+}
+
+impl IntoResponse for Panicked {
+    fn into_response(self) -> Response {
+        problem(StatusCode::INTERNAL_SERVER_ERROR, self.to_string())
+    }
+}
+
+fn send_in_turns(mut response: Response, client: Client) -> Response {
+    if let Some(length) = response.body().size_hint().exact() {
+        // The body is complete already.
+        client.set_memory(usize::try_from(length).unwrap_or(usize::MAX));
+        return response;
+    }
+    let retained = response.extensions_mut().remove();
+    response.map(|body| {
+        let chunks = Chunks { body: body.into_data_stream().fuse(), client, retained };
+        Body::from_stream(stream::try_unfold(chunks, Chunks::next))
+    })
+}
+
+impl Chunks {
+    /// Returns the next chunk, and the rest. hyper calls this when the socket has taken the previous chunk.
+    async fn next(self) -> Result<Option<(Bytes, Self)>, BoxError> {
+        let client = self.client.clone();
+        client.set_memory(self.retained_bytes());
+        let Some((chunk, rest)) = client.drive(self.render()).await?? else { return Ok(None) };
+        client.set_memory(rest.retained_bytes() + chunk.len());
+        Ok(Some((chunk, rest)))
+    }
+
+    /// Waits for the next part of the body, and adds the parts that are ready, too.
+    async fn render(mut self) -> Result<Option<(Bytes, Self)>, BoxError> {
+        let Some(first) = self.body.next().await else { return Ok(None) };
+        let mut chunk = Vec::from(first?);
+        while chunk.len() < CHUNK_BYTES {
+            let Some(Some(part)) = self.body.next().now_or_never() else { break };
+            chunk.extend_from_slice(&part?);
+        }
+        chunk.shrink_to_fit();
+        if let Some(retained) = &mut self.retained {
+            retained.measure();
+        }
+        Ok(Some((chunk.into(), self)))
+    }
+
+    fn retained_bytes(&self) -> usize {
+        self.retained.as_ref().map_or(0, Retained::bytes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::convert::Infallible;
+    use std::io::{Read, Write};
+    use std::net::{SocketAddr, TcpStream};
+    use std::sync::{Arc, Barrier};
+
+    use axum::routing::{any, get};
+    use axum::{Router, middleware};
+    use tokio::sync::watch;
+
+    use super::*;
+    use crate::http::server::Server;
+    use crate::listener;
+    use crate::process::panics::tests::expect_survival;
+
+    /// Serves `router` and a probe, as `--http` does.
+    fn serve(router: Router) -> SocketAddr {
+        let router = router.route("/v1/health", get("ok")).route("/list", get("ok"));
+        let server = Server::new("test", router.layer(middleware::from_fn(schedule)));
+        let runtime = listener::spawn_runtime("test").expect("a thread");
+        let _runtime = runtime.enter();
+        let socket = listener::bind(([127, 0, 0, 1], 0).into()).expect("a free port");
+        let addr = socket.local_addr().expect("bound");
+        runtime.spawn(async move {
+            let (_stop, stopping) = watch::channel(false);
+            server.expect("a thread").serve(socket, stopping).await;
+        });
+        addr
+    }
+
+    fn request(addr: SocketAddr, line: &str) -> String {
+        let mut stream = TcpStream::connect(addr).expect("it listens");
+        stream.set_read_timeout(Some(std::time::Duration::from_secs(60))).expect("a time");
+        stream.write_all(format!("{line} HTTP/1.1\r\nHost: x\r\n\r\n").as_bytes()).expect("sent");
+        let mut response = String::new();
+        stream.read_to_string(&mut response).expect("the server closes the connection");
+        response
+    }
+
+    /// Panics inside a library.
+    #[allow(clippy::disallowed_methods, reason = "the test needs its panic")]
+    fn crash() -> String {
+        format!("{:?}", humantime::parse_duration("18446744073709551615s1000ms"))
+    }
+
+    #[test]
+    fn panic_costs_only_its_request() {
+        expect_survival(|| {
+            let router = Router::new().route("/handler", any(async || crash())).route(
+                "/body",
+                any(async || {
+                    Body::from_stream(stream::once(async { Ok::<_, Infallible>(crash()) }))
+                }),
+            );
+            let addr = serve(router);
+            for method in ["GET", "PUT"] {
+                let response = request(addr, &format!("{method} /handler"));
+                assert!(response.starts_with("HTTP/1.1 500"), "{response}");
+                let response = request(addr, &format!("{method} /body"));
+                assert!(!response.ends_with("0\r\n\r\n"), "it looks complete: {response}");
+                assert!(request(addr, "GET /list").ends_with("ok"));
+            }
+        });
+    }
+
+    #[test]
+    fn probes_and_writes_do_not_wait_for_a_reader() {
+        let barrier = Arc::new(Barrier::new(2));
+        let reader = Arc::clone(&barrier);
+        // This handler keeps its thread busy until the test lets it go.
+        let endless = get(async move || {
+            reader.wait();
+            reader.wait();
+        });
+        let addr = serve(Router::new().route("/service", endless.put("ok")));
+        let reading = std::thread::spawn(move || request(addr, "GET /service"));
+        barrier.wait();
+        assert!(request(addr, "GET /v1/health").ends_with("ok"));
+        assert!(request(addr, "PUT /service").ends_with("ok"));
+        barrier.wait();
+        assert!(reading.join().expect("no panic").starts_with("HTTP/1.1 200"));
+    }
+}

@@ -1,0 +1,59 @@
+//! Logging to stderr, filtered by `--log`, with colours only on a terminal.
+
+pub(crate) mod log_writer;
+
+use anyhow::Context;
+use tracing::level_filters::LevelFilter;
+use tracing_subscriber::filter::Targets;
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
+
+use self::log_writer::Lines;
+
+/// The default of `--log`. It hides messages of dependencies that do not help an operator.
+pub(crate) const DEFAULT_FILTER: &str = "info,foca=warn,hickory_proto=error,hickory_resolver=error";
+
+/// Parses the value of `--log`: a level, or `target=level,...`.
+pub(crate) fn filter(text: &str) -> Result<Targets, String> {
+    for part in text.split(',') {
+        // The parser below would take a misspelled level for the name of a target.
+        if !part.contains('=') && (part.is_empty() || part.parse::<LevelFilter>().is_err()) {
+            return Err(NO_FILTER.to_owned());
+        }
+    }
+    text.parse().map_err(|_| NO_FILTER.to_owned())
+}
+
+const NO_FILTER: &str = "expected off, error, warn, info, debug, trace, or target=level,...";
+
+/// Starts logging to stderr. Flush the returned lines before the process ends.
+pub(crate) fn start(filter: Targets) -> anyhow::Result<Lines> {
+    let lines = Lines::to("stderr", std::io::stderr()).context("cannot start the log thread")?;
+    let format = tracing_subscriber::fmt::layer()
+        .with_ansi(chisme_terminal::stderr_has_colours())
+        .with_writer({
+            let lines = lines.clone();
+            move || lines.clone()
+        });
+    tracing_subscriber::registry()
+        .with(filter)
+        .with(format)
+        .try_init()
+        .context("logging was started before")?;
+    Ok(lines)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn misspelled_level_is_refused() {
+        for good in [DEFAULT_FILTER, "off", "info", "DEBUG", "chisme=debug", "warn,chisme=trace"] {
+            assert!(filter(good).is_ok(), "{good}");
+        }
+        for bad in ["", "loud", "chisme=loud", "info,,"] {
+            assert!(filter(bad).is_err(), "{bad}");
+        }
+    }
+}

@@ -1,0 +1,210 @@
+//! `chisme guard`: stands between `chisme run` and its program.
+//!
+//! `chisme run` may be killed, and its program may be a shell that has started another one. So the guard is a process of its
+//! own. The kernel tells it when `chisme run` has ended. It passes signals on to the program. When a signal has ended the
+//! program, the guard ends what the program has left behind. If the guard itself is killed, the kernel signals the program.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::io::stdin;
+use std::os::unix::process::CommandExt;
+use std::process::{Command, ExitCode};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::{sleep, spawn};
+use std::time::{Duration, Instant};
+
+use anyhow::Context;
+use chisme_terminal::{UsageError, complain};
+use rustix::process::{Pid, Signal, WaitOptions, getppid, kill_process, wait};
+use rustix::termios::tcgetpgrp;
+use signal_hook::iterator::SignalsInfo;
+use signal_hook::iterator::exfiltrator::WithOrigin;
+
+use super::pid1::wait_for;
+
+/// The signals that reach the program through `chisme run`.
+pub(crate) const FORWARDED: [Signal; 6] =
+    [Signal::TERM, Signal::INT, Signal::HUP, Signal::QUIT, Signal::USR1, Signal::USR2];
+
+/// The signals that ask the program to end.
+pub(crate) const ENDING: [Signal; 3] = [Signal::TERM, Signal::INT, Signal::QUIT];
+
+/// How long the program may take to end if `chisme run` was killed, and how long its other processes may take when it has
+/// ended. Then they are killed.
+const PATIENCE: Duration = Duration::from_secs(10);
+const PAUSE: Duration = Duration::from_millis(10);
+
+/// A higher exit status means that a signal has ended the program.
+const SIGNALLED: u8 = 128;
+
+/// Whether a signal has asked the program to end.
+static IS_ENDING: AtomicBool = AtomicBool::new(false);
+
+/// Whether the program has ended. Another process may have its id by now.
+static HAS_ENDED: AtomicBool = AtomicBool::new(false);
+
+/// Returns whether an interactive shell has started `chisme run`, with this process id, in the foreground of its terminal.
+/// Then the program belongs to the same process group: it can read from the terminal, and gets Ctrl-C from there.
+pub(crate) fn has_terminal(run: Option<Pid>) -> bool {
+    run.is_some() && run == process_group() && tcgetpgrp(stdin()).ok() == run
+}
+
+/// Returns the process group of this process. None if it belongs to another PID namespace: `getpgrp` of rustix does not allow
+/// for that.
+fn process_group() -> Option<Pid> {
+    id_in_stat(2)
+}
+
+/// Returns the leader of the session of this process. None if it belongs to another PID namespace.
+pub(crate) fn session_leader() -> Option<Pid> {
+    id_in_stat(3)
+}
+
+/// Returns a process id from `/proc/self/stat`. `field` counts from the one after the program name.
+fn id_in_stat(field: usize) -> Option<Pid> {
+    let stat = fs::read_to_string("/proc/self/stat").ok()?;
+    // The name of the program stands in brackets, and may contain anything.
+    let (_, after_name) = stat.rsplit_once(')')?;
+    let id = after_name.split_whitespace().nth(field)?;
+    Pid::from_raw(id.parse().ok()?)
+}
+
+/// Returns whether this process ignores SIGHUP, as `nohup` arranges it.
+pub(crate) fn ignores_hangup() -> bool {
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let ignored = ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or(0);
+    ignored >> (Signal::HUP.as_raw() - 1) & 1 == 1
+}
+
+/// Returns the signals to pass on. SIGHUP is none after `nohup`. Shells start programs in the background with SIGINT ignored,
+/// but who sends that to `chisme run` alone means the program.
+pub(crate) fn forwarded() -> Vec<i32> {
+    let mut signals = FORWARDED.map(Signal::as_raw).to_vec();
+    if ignores_hangup() {
+        signals.retain(|signal| *signal != Signal::HUP.as_raw());
+    }
+    signals
+}
+
+/// Ends what the program has left behind. These processes are children of this one by now. When they end, those that they
+/// have started follow.
+fn end_rest() {
+    let end = Instant::now() + PATIENCE;
+    let mut signalled = BTreeSet::new();
+    while collect() {
+        let is_late = Instant::now() >= end;
+        let signal = if is_late { Signal::KILL } else { Signal::TERM };
+        for child in children() {
+            if is_late || signalled.insert(child.as_raw_pid()) {
+                // It may have ended meanwhile.
+                _ = kill_process(child, signal);
+            }
+        }
+        if is_late {
+            return;
+        }
+        sleep(PAUSE);
+    }
+}
+
+/// Returns the children of this process, as far as the kernel tells.
+fn children() -> Vec<Pid> {
+    let mut children = Vec::new();
+    for task in fs::read_dir("/proc/self/task").into_iter().flatten().flatten() {
+        let list = fs::read_to_string(task.path().join("children")).unwrap_or_default();
+        let ids = list.split_whitespace().filter_map(|id| Pid::from_raw(id.parse().ok()?));
+        children.extend(ids);
+    }
+    children
+}
+
+/// Runs a program for the process `parent`, which is `chisme run`. Returns the exit status of the program.
+pub(crate) fn guard(parent: u32, command: &[String]) -> anyhow::Result<ExitCode> {
+    let parent = i32::try_from(parent).ok().and_then(Pid::from_raw);
+    let received = SignalsInfo::<WithOrigin>::new(forwarded())?;
+    #[cfg(target_os = "linux")]
+    {
+        use rustix::process::{getpid, set_child_subreaper, set_parent_process_death_signal};
+        set_parent_process_death_signal(Some(Signal::TERM))?;
+        // Then orphans of the program become children of this process.
+        set_child_subreaper(Some(getpid()))?;
+    }
+    if getppid() != parent {
+        // It was killed in this moment.
+        return Ok(ExitCode::FAILURE);
+    }
+    let this = std::env::current_exe().context("cannot find the program chisme")?;
+    let mut program = Command::new(this);
+    program.args(["guard", "--become", &std::process::id().to_string(), "--"]).args(command);
+    if !has_terminal(parent) {
+        // A signal to the group of `chisme run` must not reach the program before the service has drained.
+        program.process_group(0);
+    }
+    let child = program.spawn().context("cannot start a process")?;
+    let program = Pid::from_raw(child.id().cast_signed()).context("the program has no id")?;
+    spawn(move || forward(received, program, parent));
+    let status = wait_for(program);
+    HAS_ENDED.store(true, Ordering::Relaxed);
+    let was_signalled = status > SIGNALLED;
+    if was_signalled || IS_ENDING.load(Ordering::Relaxed) {
+        end_rest();
+    } else if collect() {
+        complain(
+            "the program has gone to the background, where `chisme run` cannot see it: run it in the foreground",
+        );
+    }
+    Ok(ExitCode::from(status))
+}
+
+/// Becomes the program. The kernel ends it with the guard, which has the process id `guard`.
+pub(crate) fn become_program(guard: u32, command: &[String]) -> anyhow::Result<ExitCode> {
+    let [program, arguments @ ..] = command else {
+        return Err(UsageError::new("the program is missing").into());
+    };
+    #[cfg(target_os = "linux")]
+    rustix::process::set_parent_process_death_signal(Some(Signal::TERM))?;
+    if getppid().map(Pid::as_raw_pid) != i32::try_from(guard).ok() {
+        return Ok(ExitCode::FAILURE);
+    }
+    // This returns only if the program cannot start.
+    Err(Command::new(program).args(arguments).exec()).with_context(|| program.clone())
+}
+
+/// Passes the signals of `chisme run` on. Ends the program if `chisme run` has ended.
+fn forward(mut received: SignalsInfo<WithOrigin>, program: Pid, parent: Option<Pid>) {
+    for origin in received.forever() {
+        let Some(signal) = FORWARDED.into_iter().find(|one| one.as_raw() == origin.signal) else {
+            continue;
+        };
+        let is_orphan = getppid() != parent;
+        // Others may signal the whole group, but the service has to drain before the program hears of it.
+        let sender = origin.process.and_then(|sender| Pid::from_raw(sender.pid));
+        if !is_orphan && sender != parent {
+            continue;
+        }
+        if ENDING.contains(&signal) {
+            IS_ENDING.store(true, Ordering::Relaxed);
+        }
+        // Only the program: many end their other processes themselves, after the last request.
+        _ = kill_process(program, signal);
+        if is_orphan {
+            sleep(PATIENCE);
+            if !HAS_ENDED.load(Ordering::Relaxed) {
+                _ = kill_process(program, Signal::KILL);
+            }
+            return;
+        }
+    }
+}
+
+/// Collects the children that have ended. Returns whether others still run.
+fn collect() -> bool {
+    loop {
+        match wait(WaitOptions::NOHANG) {
+            Ok(Some(_)) => {}
+            Ok(None) => return true,
+            Err(_) => return false,
+        }
+    }
+}

@@ -1,0 +1,41 @@
+//! Tells systemd how the agent is doing, if it runs as a service of `Type=notify`.
+
+use std::time::Duration;
+
+use chisme::Cluster;
+use sd_notify::NotifyState;
+
+/// How often the status line is updated if systemd expects no signs of life.
+const AT_REST: Duration = Duration::from_secs(10);
+
+/// Tells systemd that the agent is ready, and then regularly the number of members.
+///
+/// Each report is a sign of life for the watchdog. The node itself must answer first, so systemd restarts an agent whose
+/// node hangs.
+pub(crate) async fn notify(cluster: Cluster) {
+    if std::env::var_os("NOTIFY_SOCKET").is_none() {
+        return;
+    }
+    let period = sd_notify::watchdog_enabled().map_or(AT_REST, |limit| limit / 3);
+    report(&[NotifyState::Ready]);
+    while cluster.status().await.is_ok() {
+        let health = cluster.health();
+        let mut line = format!("{} members alive, {} suspected", health.alive, health.suspected);
+        if health.is_cut_off {
+            line += ", cut off";
+        }
+        report(&[NotifyState::Watchdog, NotifyState::Status(&line)]);
+        tokio::time::sleep(period).await;
+    }
+}
+
+/// Reports that the agent is leaving the cluster.
+pub(crate) fn report_leave() {
+    report(&[NotifyState::Stopping]);
+}
+
+fn report(states: &[NotifyState<'_>]) {
+    if let Err(error) = sd_notify::notify(states) {
+        tracing::warn!(%error, "the state of the agent cannot be reported to systemd");
+    }
+}

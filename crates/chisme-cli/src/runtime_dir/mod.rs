@@ -1,0 +1,2 @@
+pub(crate) mod directory;
+pub(crate) mod location;
