@@ -16,9 +16,11 @@ use crate::agent::registry::Services;
 use crate::agent::state::AgentState;
 use crate::agent::store::Store;
 pub use crate::dns::fuzzing::NameServer;
-use crate::http::router::{self, Access, router};
+use crate::http::access::Access;
+use crate::http::router::{self, router};
 use crate::http::server::{MAX_CONNECTIONS, serve_connection};
-use crate::listener::{Clients, Source};
+use crate::listener::clients::Clients;
+use crate::listener::source::Source;
 
 /// The OpenAPI description of the HTTP API.
 pub const OPENAPI: &str = router::OPENAPI;

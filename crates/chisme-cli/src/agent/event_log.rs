@@ -13,7 +13,8 @@ use tokio::sync::watch;
 
 use super::member_diff::View;
 use super::notices;
-use crate::api::wire::{EventKind, EventLine, unix_nanos};
+use crate::api::events::{EventKind, EventLine};
+use crate::api::time::unix_nanos;
 
 /// The maximum number of events that are kept. A client that has missed more starts again with the present view.
 const MAX_EVENTS: usize = 1024;

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use chisme::{Endpoints, Event, Member, MemberState, NodeName, Snapshot};
 
-use crate::api::wire::EventKind;
+use crate::api::events::EventKind;
 
 /// The other members that are up, as last reported to the reader.
 #[derive(Debug, Default)]

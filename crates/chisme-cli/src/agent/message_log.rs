@@ -10,7 +10,7 @@ use chisme::{Cluster, MessageKind, Messages, Received};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
-use crate::api::wire::{MessageEvent, MessageLine};
+use crate::api::messages::{MessageEvent, MessageLine};
 
 /// The maximum number of messages that are kept, of all topics together, and of their bytes.
 const MAX_MESSAGES: usize = 1024;

@@ -1,11 +1,23 @@
-pub(crate) mod checks;
+//! The state of a running agent. `http` reads and changes it, and `daemon` starts it.
+//!
+//! | subject | modules |
+//! |---|---|
+//! | all that the parts share, and the status report | `state` |
+//! | services with a lease or a health check | `registry`, `supervised_service`, `checks`, `timeout` |
+//! | tags and services across a restart or SIGHUP | `store`, `reload`, `record_diff` |
+//! | what clients follow | `event_log`, `member_diff`, `message_log` |
+//! | what operators read | `notices`, `metrics` |
+
+mod checks;
 pub(crate) mod event_log;
 mod member_diff;
 pub(crate) mod message_log;
 pub(crate) mod metrics;
 pub(crate) mod notices;
+mod record_diff;
 pub(crate) mod registry;
 pub(crate) mod reload;
 pub(crate) mod state;
 pub(crate) mod store;
+mod supervised_service;
 mod timeout;

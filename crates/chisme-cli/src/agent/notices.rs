@@ -5,20 +5,15 @@ use std::time::{Duration, SystemTime};
 
 use chisme::{Encryption, Event, Rejection};
 
-use crate::api::wire::{EventKind, Notice, StatusReport, rfc3339};
+use crate::api::events::EventKind;
+use crate::api::status::{Notice, StatusReport, UNENCRYPTED_HINT, WRONG_KEY_HINT};
+use crate::api::time::rfc3339;
 
 /// The maximum number of notices of one kind. Beyond it, the oldest one is removed.
 const MAX_NOTICES_PER_KIND: usize = 8;
 
 /// How long rejected datagrams of a misconfigured node count as a current problem.
 const RECENT: Duration = Duration::from_secs(60);
-
-/// The hint for a node that may have another cookie or cluster name.
-pub(crate) const WRONG_KEY_HINT: &str = "different cookie or cluster name?";
-
-/// The hint for plain datagrams that arrive at a node with `--encrypt required`.
-pub(crate) const UNENCRYPTED_HINT: &str =
-    "this agent has --encrypt required: set --encrypt true or required on the sender";
 
 /// The text for a node that may be cut off.
 const CUT_OFF: &str = "members are missing, and no member answers this node: it may be cut off";

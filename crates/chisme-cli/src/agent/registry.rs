@@ -1,34 +1,29 @@
-//! Leases and health checks of the services that this agent offers. If a lease expires,
-//! the agent deregisters the service. If a check fails, the agent marks the service as failing.
+//! The service registry of the agent's node: registers services, and runs their leases and health checks.
 //!
-//! Several programs may offer the same service at one port, for example two versions during an upgrade. What the one that
-//! was registered last says of it counts until its lease ends.
+//! If a lease expires, the agent deregisters the service. If a check fails, the agent marks the service as failing.
+//!
+//! Several programs may offer the same service at one port, for example two versions during an upgrade. The offer that was
+//! registered last counts until its lease ends.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use chisme::{ChangeError, Cluster, RecordEdit, Service, ServiceStatus};
+use chisme::{ChangeError, Cluster, RecordEdit, ServiceStatus};
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, watch};
-use tokio::task::JoinSet;
 use tokio::time::sleep_until;
 
-use super::checks::probe;
+use super::checks::schedule;
 use super::store::{SavedService, Store};
+use super::supervised_service::Supervised;
 use super::timeout::within;
-use crate::api::wire::Offer;
+use crate::api::services::Offer;
 use crate::config::settings::Settings;
 
 /// The key in the metadata of a service that holds the reason why its check fails.
 pub(crate) const FAILURE_KEY: &str = "check";
-
-/// A longer lease means this one. Later moments have no number.
-const LONGEST_LEASE: Duration = Duration::from_secs(365 * 24 * 3600);
-
-/// The maximum number of programs that keep one service registered. Further ones cannot drain or deregister it.
-const MAX_OWNERS: usize = 16;
 
 /// The services of the agent's node.
 pub(crate) struct Services {
@@ -64,151 +59,6 @@ pub(crate) enum ServiceError {
     /// The node has rejected the change.
     #[error(transparent)]
     Change(#[from] ChangeError),
-}
-
-/// A service with a lease or a check.
-struct Supervised {
-    offer: Offer,
-    /// The service as its owner wants it.
-    wanted: Service,
-    /// The status that its owner wants when the agent has restarted.
-    status_after_restart: ServiceStatus,
-    /// Whether the service has worked since the registration, perhaps before this offer was made.
-    has_worked: bool,
-    /// Why the checks have taken the service out.
-    failure: Option<String>,
-    /// Whether the check has succeeded since this offer was made.
-    this_offer_has_worked: bool,
-    /// The programs that keep it registered, and when the lease of each expires.
-    owners: BTreeMap<String, Instant>,
-    /// The program that has made this offer.
-    offered_by: String,
-    /// When the last lease expires.
-    expiry: watch::Sender<Instant>,
-    /// Dropping it ends the tasks.
-    tasks: JoinSet<()>,
-}
-
-impl Supervised {
-    /// Returns a service that no check has tried yet, and that no lease keeps.
-    fn new(name: &str, offer: Offer, owner: &str) -> Self {
-        Self {
-            wanted: offer.service(name),
-            status_after_restart: offer.status,
-            offer,
-            has_worked: false,
-            failure: None,
-            this_offer_has_worked: false,
-            owners: BTreeMap::new(),
-            offered_by: owner.to_owned(),
-            expiry: watch::Sender::new(Instant::now()),
-            tasks: JoinSet::new(),
-        }
-    }
-
-    fn set_status(&mut self, status: ServiceStatus) {
-        self.wanted.status = status;
-        self.status_after_restart = status;
-    }
-
-    /// Takes over what is known of the service that this one replaces.
-    fn inherit(&mut self, replaced: &Self) {
-        if self.offer.ttl.is_some() {
-            self.owners.clone_from(&replaced.owners);
-        }
-        if replaced.offer.check.is_none() {
-            return;
-        }
-        self.has_worked = replaced.has_worked;
-        if self.offer.check.is_some() {
-            self.failure.clone_from(&replaced.failure);
-        }
-    }
-
-    /// Renews the lease of a program. Returns whether it had one.
-    fn renew(&mut self, owner: &str, ttl: Option<Duration>) -> bool {
-        let now = Instant::now();
-        self.owners.retain(|_, expiry| *expiry > now);
-        let is_known = self.owners.contains_key(owner);
-        if let Some(ttl) = ttl {
-            let expiry = now + ttl.min(LONGEST_LEASE);
-            self.expiry.send_modify(|last| *last = expiry.max(*last));
-            if is_known || self.owners.len() < MAX_OWNERS {
-                self.owners.insert(owner.to_owned(), expiry);
-            }
-        }
-        is_known
-    }
-
-    /// Returns whether this program only renews its lease, because another one has registered the service later.
-    fn is_superseded(&self, owner: &str) -> bool {
-        self.offered_by != owner && self.has_lease(owner) && self.has_lease(&self.offered_by)
-    }
-
-    fn has_lease(&self, owner: &str) -> bool {
-        self.owners.get(owner).is_some_and(|expiry| *expiry > Instant::now())
-    }
-
-    /// Returns whether this program keeps the service registered, and no other one does. Its own lease may have expired.
-    fn has_only(&self, owner: &str) -> bool {
-        for other in self.owners.keys() {
-            if other != owner && self.has_lease(other) {
-                return false;
-            }
-        }
-        self.owners.contains_key(owner)
-    }
-
-    /// Describes the service for the next start of the agent.
-    fn saved(&self) -> SavedService {
-        let mut owners: Vec<String> = self.owners.keys().cloned().collect();
-        // The one that has made the offer comes first.
-        owners.sort_by_key(|owner| *owner != self.offered_by);
-        SavedService {
-            offer: self.offer.clone(),
-            status: self.status_after_restart,
-            has_worked: self.has_worked,
-            failure: self.failure.clone(),
-            owners,
-        }
-    }
-
-    /// Returns why the service does not work. None if it works, or if an earlier version may still do its work.
-    fn failure(&self) -> Option<&String> {
-        if self.earlier_version_until().is_some() {
-            return None;
-        }
-        self.failure.as_ref()
-    }
-
-    /// As long as this offer has never worked, an earlier version may still answer. Returns when the lease of that one ends.
-    fn earlier_version_until(&self) -> Option<Instant> {
-        if !self.has_worked || self.this_offer_has_worked {
-            return None;
-        }
-        let mut last = None;
-        for (owner, expiry) in &self.owners {
-            if *owner != self.offered_by && *expiry > Instant::now() {
-                last = last.max(Some(*expiry));
-            }
-        }
-        last
-    }
-
-    /// Returns the service as the other members see it, without the reason for a failure.
-    fn published(&self) -> Service {
-        let mut service = self.wanted.clone();
-        // Only if the owner wants the service to run, the check decides its status.
-        if self.offer.check.is_none() || service.status != ServiceStatus::Running {
-            return service;
-        }
-        if !self.has_worked {
-            service.status = ServiceStatus::Starting;
-        } else if self.failure().is_some() {
-            service.status = ServiceStatus::Failing;
-        }
-        service
-    }
 }
 
 impl Services {
@@ -362,7 +212,7 @@ impl Services {
         if let Some(plan) = new.offer.check.clone() {
             let services = Arc::downgrade(self);
             let name = name.to_owned();
-            let checks = probe::repeat(plan, async move |result| {
+            let checks = schedule::repeat(plan, async move |result| {
                 if let Some(services) = services.upgrade() {
                     services.publish_result(&name, result).await;
                 }

@@ -1,22 +1,19 @@
 //! Handles SIGHUP: reads the settings again and applies the changes to the running node.
 
-use std::collections::BTreeMap;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::bail;
-use chisme::{Cluster, ClusterName, Cookie, Encryption, Record, RecordEdit};
-use chisme_terminal::{UsageError, system};
-use parking_lot::Mutex;
+use chisme::{Cluster, Encryption, RecordEdit};
 use tokio::sync::watch;
 
+use super::record_diff::{added_or_changed, edits, missing};
 use super::state::{AgentState, Origins};
-use crate::config::cookie::sources::{self, Found};
+use crate::config::cookie::in_use::Cookies;
+use crate::config::cookie::save::CookieFile;
 use crate::config::settings::Settings;
-use crate::process::home_dir::tilde;
-use crate::runtime_dir::directory::RuntimeDir;
 
 /// If a file has not changed for this time, nobody is writing it any more.
 const WRITTEN_AFTER: Duration = Duration::from_millis(300);
@@ -24,106 +21,6 @@ const WRITTEN_AFTER: Duration = Duration::from_millis(300);
 /// How often the age of a file is checked. One that changes for longer is read as it is: a reload is refused if it is
 /// incomplete.
 const MAX_AGE_CHECKS: usize = 10;
-
-/// The cookies of an agent.
-#[derive(Clone, Debug)]
-pub(crate) struct Cookies {
-    /// The cookie that seals and opens datagrams.
-    pub(crate) primary: Found,
-    /// The cookies that only open datagrams.
-    pub(crate) accepted: Vec<Found>,
-    /// Where a new cookie is saved. All copies of this share it.
-    pub(crate) file: Arc<Mutex<CookieFile>>,
-}
-
-/// The file for a new cookie.
-#[derive(Debug, Default)]
-pub(crate) struct CookieFile {
-    /// Its path, if the agent can write it.
-    pub(crate) path: Option<PathBuf>,
-    /// The file from which the cookie comes, even if the agent cannot write it.
-    pub(crate) used: Option<PathBuf>,
-    /// The cookie that the agent has saved there since it last read the file.
-    saved: Option<Cookie>,
-    /// The runtime directory that the user has named.
-    runtime_dir: Option<PathBuf>,
-    cluster: ClusterName,
-}
-
-impl CookieFile {
-    fn of(settings: &Settings) -> Self {
-        Self {
-            path: settings.cookie.writable_file(),
-            used: settings.cookie.used_file(),
-            saved: None,
-            runtime_dir: settings.args.runtime_dir.clone(),
-            cluster: settings.args.cluster.clone(),
-        }
-    }
-
-    /// Returns why the file must stay as it is, if it must: another cluster would lose its cookie.
-    pub(crate) fn other_use(&self) -> Option<String> {
-        let path = self.path.as_ref()?;
-        // Other agents may use the default directory.
-        for dir in [self.runtime_dir.as_deref(), None] {
-            let Ok(dir) = RuntimeDir::find(dir) else { continue };
-            if let Some(other) = dir.other_user_of(path, self.cluster.as_str()) {
-                return Some(format!(
-                    "{} is also the cookie of {} in the cluster {}",
-                    tilde(path),
-                    other.name,
-                    other.cluster
-                ));
-            }
-        }
-        None
-    }
-
-    /// Replaces the cookie in the file.
-    ///
-    /// # Errors
-    /// Why the file still has the old one.
-    pub(crate) fn save(&mut self, cookie: &Cookie) -> Result<(), String> {
-        if let Some(why) = self.other_use() {
-            return Err(why);
-        }
-        let path = self.path.as_ref().ok_or("this agent has no file for it")?;
-        sources::replace(path, cookie)
-            .map_err(|error| format!("{}: {}", path.display(), system(&error)))?;
-        self.saved = Some(cookie.clone());
-        Ok(())
-    }
-}
-
-impl Cookies {
-    /// Reads the cookies from the places that `settings` names.
-    pub(crate) fn read(settings: &Settings) -> Result<Self, UsageError> {
-        let primary = settings.cookie.find()?;
-        let mut accepted = Vec::new();
-        for path in &settings.args.accept_cookie_file {
-            accepted.push(sources::from_file(path)?);
-        }
-        let file = CookieFile::of(settings);
-        Ok(Self { primary, accepted, file: Arc::new(Mutex::new(file)) })
-    }
-
-    /// Returns a warning for each weak cookie. An accepted cookie lets a node in just as the primary one does.
-    pub(crate) fn warnings(&self) -> Vec<String> {
-        let all = [&self.primary].into_iter().chain(&self.accepted);
-        all.filter_map(sources::weakness).collect()
-    }
-
-    /// Logs where the cookies came from, and which of them are weak.
-    pub(crate) fn log_origins(&self) {
-        tracing::info!("using the cookie from {}", self.primary.origin);
-        for found in &self.accepted {
-            tracing::info!("also accepting the cookie from {}", found.origin);
-        }
-        for warning in self.warnings() {
-            tracing::warn!("{warning}");
-        }
-    }
-}
 
 /// Compares the settings in use with the new ones.
 pub(crate) struct Reloader {
@@ -168,7 +65,7 @@ impl Reloader {
         if let Some(saved) = saved {
             self.cookies.primary.cookie = saved;
         }
-        let cookies = Cookies::read(&settings)?;
+        let cookies = Cookies::read(&settings.cookie, &settings.args)?;
 
         let cluster = &state.cluster;
         // The record comes first, because the node rejects tags and services that are too large.
@@ -206,7 +103,7 @@ impl Reloader {
         self.settings = settings;
         // The node saves its cookies by this copy.
         let file = Arc::clone(&self.cookies.file);
-        *file.lock() = CookieFile::of(&self.settings);
+        *file.lock() = CookieFile::of(&self.settings.cookie, &self.settings.args);
         self.cookies = Cookies { file, ..cookies };
         self.dir_changes.send_replace(());
         Ok(())
@@ -302,49 +199,4 @@ async fn until_written(path: &Path) {
         let Some(rest) = WRITTEN_AFTER.checked_sub(age) else { return };
         tokio::time::sleep(rest).await;
     }
-}
-
-/// Returns the edits for a file that contained `was` and now contains `is`. Tags and services that
-/// were set at run time under other names are in neither, so they stay. A service that was removed
-/// at run time is missing in `present` and is not removed again.
-pub(crate) fn edits(was: &Record, is: &Record, present: &Record) -> Vec<RecordEdit> {
-    let mut edits = Vec::new();
-    let gone = missing(&was.tags, &is.tags);
-    if !gone.is_empty() {
-        edits.push(RecordEdit::RemoveTags(gone));
-    }
-    for name in missing(&was.services, &is.services) {
-        if present.services.contains_key(&name) {
-            edits.push(RecordEdit::Deregister(name));
-        }
-    }
-    let tags = added_or_changed(&was.tags, &is.tags);
-    if !tags.is_empty() {
-        edits.push(RecordEdit::MergeTags(tags));
-    }
-    for (name, mut service) in added_or_changed(&was.services, &is.services) {
-        // A status that was set at run time stays, unless the status in the file has changed.
-        if let (Some(before), Some(now)) = (was.services.get(&name), present.services.get(&name))
-            && before.status == service.status
-        {
-            service.status = now.status;
-        }
-        edits.push(RecordEdit::Put(service));
-    }
-    edits
-}
-
-/// Returns the keys that are only in `was`.
-pub(crate) fn missing<V>(was: &BTreeMap<String, V>, is: &BTreeMap<String, V>) -> Vec<String> {
-    was.keys().filter(|key| !is.contains_key(*key)).cloned().collect()
-}
-
-/// Returns the entries of `is` that are not the same in `was`.
-pub(crate) fn added_or_changed<V: Clone + PartialEq>(
-    was: &BTreeMap<String, V>,
-    is: &BTreeMap<String, V>,
-) -> BTreeMap<String, V> {
-    let mut entries = is.clone();
-    entries.retain(|key, value| was.get(key) != Some(value));
-    entries
 }

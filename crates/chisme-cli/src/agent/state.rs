@@ -12,8 +12,9 @@ use super::message_log::RecentMessages;
 use super::metrics::Metrics;
 use super::notices::{self, Notices};
 use super::registry::Services;
-use super::reload::{CookieFile, Cookies};
-use crate::api::wire::{KeyRow, SeedRow, StatusReport};
+use crate::api::status::{KeyRow, SeedRow, StatusReport};
+use crate::config::cookie::in_use::Cookies;
+use crate::config::cookie::save::CookieFile;
 use crate::config::settings::Settings;
 
 /// A running agent.

@@ -13,10 +13,11 @@ use chisme::{Record, RecordEdit, ServiceStatus};
 use chisme_terminal::system;
 use serde::{Deserialize, Serialize};
 
-use super::reload::{added_or_changed, edits, missing};
-use crate::api::wire::{Offer, as_text};
+use super::record_diff::{added_or_changed, edits, missing};
+use crate::api::as_text;
+use crate::api::services::Offer;
 use crate::config::settings::Settings;
-use crate::runtime_dir::directory::replace_file;
+use crate::runtime_dir::node_file::replace_file;
 
 /// The tags and services that an agent restores at its next start.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

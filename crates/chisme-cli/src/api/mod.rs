@@ -1,8 +1,16 @@
-//! The HTTP API of an agent, on the Unix socket of its user and on the address of `--http`.
+//! The JSON types that the agent and its clients share: the bodies of the HTTP API, and the output of `--json`.
 //!
-//! `openapi.json` describes it for its users. `wire` has the messages, and `routes` maps each path to a call of the library.
-//! `server` serves connections, `request` limits each request, and `schedule` chooses its thread. `list` writes long
-//! responses in parts, and `retained` estimates their memory. The commands use `client`.
+//! The field names are stable. `http` serves these types, and `client` sends them.
 
-pub(crate) mod duration;
-pub(crate) mod wire;
+pub(crate) mod as_text;
+pub(crate) mod cookie_text;
+mod duration;
+pub(crate) mod events;
+pub(crate) mod health_check;
+pub(crate) mod keys;
+pub(crate) mod members;
+pub(crate) mod messages;
+pub(crate) mod problem;
+pub(crate) mod services;
+pub(crate) mod status;
+pub(crate) mod time;

@@ -3,7 +3,7 @@
 use chisme::Member;
 use chisme_terminal::{Cell, Colour};
 
-use crate::api::wire::EventKind;
+use crate::api::events::EventKind;
 
 /// Returns a cell with the state of a member, and whether it is busy.
 pub(crate) fn member_state(member: &Member) -> Cell {

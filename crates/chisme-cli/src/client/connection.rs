@@ -1,14 +1,10 @@
-//! A client of the API: sends requests to a running agent over its Unix socket.
+//! Finds a running agent, and exchanges HTTP requests and event streams with it over its control socket.
 
-use std::collections::BTreeMap;
 use std::io;
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
-use chisme::seed::Seed;
-use chisme::{Instance, Member, NodeName};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use hyper::http::request;
@@ -17,13 +13,12 @@ use hyper_util::rt::TokioIo;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::net::UnixStream;
+use tokio::time::{Instant, timeout_at};
 
-use crate::api::wire::{
-    AddedKey, BlockRequest, ConnectAnswer, ConnectRequest, EventLine, ForgetRequest, KeyStep,
-    MemberKeysRow, NewKey, Offer, PingAnswer, PingRequest, Problem, PublishRequest, StatusChange,
-    StatusReport, TagChanges,
-};
-use crate::config::cookie::sources::CookieText;
+use crate::api::events::EventLine;
+use crate::api::problem::Problem;
+use crate::config::flags::Target;
+use crate::runtime_dir::directory::RuntimeDir;
 
 /// The timeout of a request. It is longer than the agent's own limit for an answer.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -78,169 +73,11 @@ impl Client {
         &self.socket
     }
 
-    /// Returns all members: the agent itself, those that are up, and those that are down or have
-    /// left.
-    pub(crate) async fn members(&self) -> Result<Vec<Member>, ClientError> {
-        self.ask(Method::GET, "/v1/members", &()).await
-    }
-
-    /// Returns the services of all members, in any status.
-    pub(crate) async fn services(&self) -> Result<Vec<Instance>, ClientError> {
-        self.ask(Method::GET, "/v1/services", &()).await
-    }
-
-    /// Returns the running instances of a service. `name` must be valid.
-    pub(crate) async fn instances(&self, name: &str) -> Result<Vec<Instance>, ClientError> {
-        self.ask(Method::GET, &format!("/v1/instances/{name}"), &()).await
-    }
-
-    /// Registers a service at the agent's node, or renews the lease of `owner`. `name` must be valid.
-    pub(crate) async fn register(
-        &self,
-        name: &str,
-        offer: &Offer,
-        owner: &str,
-    ) -> Result<(), ClientError> {
-        self.ask(Method::PUT, &service_path(name, Some(owner)), offer).await
-    }
-
-    /// Changes the status of a service of the agent's node. `name` must be valid.
-    pub(crate) async fn set_status(
-        &self,
-        name: &str,
-        change: &StatusChange,
-        owner: Option<&str>,
-    ) -> Result<(), ClientError> {
-        self.ask(Method::PATCH, &service_path(name, owner), change).await
-    }
-
-    /// Deregisters a service of the agent's node. `name` must be valid.
-    pub(crate) async fn deregister(
-        &self,
-        name: &str,
-        owner: Option<&str>,
-    ) -> Result<(), ClientError> {
-        self.ask(Method::DELETE, &service_path(name, owner), &()).await
-    }
-
-    /// Returns the tags of the agent's node.
-    pub(crate) async fn tags(&self) -> Result<BTreeMap<String, String>, ClientError> {
-        self.ask(Method::GET, "/v1/tags", &()).await
-    }
-
-    /// Replaces all tags of the agent's node.
-    pub(crate) async fn set_tags(
-        &self,
-        tags: &BTreeMap<String, String>,
-    ) -> Result<(), ClientError> {
-        self.ask(Method::PUT, "/v1/tags", tags).await
-    }
-
-    /// Changes or removes some tags of the agent's node.
-    pub(crate) async fn change_tags(&self, changes: &TagChanges) -> Result<(), ClientError> {
-        self.ask(Method::PATCH, "/v1/tags", changes).await
-    }
-
-    /// Returns the names of the other nodes that are up.
-    pub(crate) async fn nodes(&self) -> Result<Vec<String>, ClientError> {
-        self.ask(Method::GET, "/v1/nodes", &()).await
-    }
-
-    /// Makes the agent connect to `peer`, which has the format of a seed.
-    pub(crate) async fn connect(&self, peer: &Seed) -> Result<ConnectAnswer, ClientError> {
-        self.ask(Method::POST, "/v1/connect", &ConnectRequest { peer: peer.to_string() }).await
-    }
-
-    /// Makes the agent ping the member `name`.
-    pub(crate) async fn ping(&self, name: &NodeName) -> Result<PingAnswer, ClientError> {
-        self.ask(Method::POST, "/v1/ping", &PingRequest { name: name.to_string() }).await
-    }
-
-    /// Tells all members that this one, which is down, will not return.
-    pub(crate) async fn forget(&self, name: &NodeName) -> Result<(), ClientError> {
-        self.ask(Method::POST, "/v1/forget", &ForgetRequest { name: name.to_string() }).await
-    }
-
-    /// Returns the status of the agent.
-    pub(crate) async fn status(&self) -> Result<StatusReport, ClientError> {
-        self.ask(Method::GET, "/v1/status", &()).await
-    }
-
-    /// Returns the keys of all members.
-    pub(crate) async fn keys(&self) -> Result<Vec<MemberKeysRow>, ClientError> {
-        self.ask(Method::GET, "/v1/keys", &()).await
-    }
-
-    /// Makes all members accept the key of a cookie, or of a random one.
-    pub(crate) async fn add_key(
-        &self,
-        cookie: Option<CookieText>,
-    ) -> Result<AddedKey, ClientError> {
-        self.ask(Method::POST, "/v1/keys", &NewKey { cookie }).await
-    }
-
-    /// Makes all members use the key with this id.
-    pub(crate) async fn use_key(
-        &self,
-        key: &str,
-        step: KeyStep,
-    ) -> Result<Vec<MemberKeysRow>, ClientError> {
-        self.ask(Method::PUT, &format!("/v1/keys/{key}"), &step).await
-    }
-
-    /// Makes all members reject the key with this id.
-    pub(crate) async fn revoke_key(&self, key: &str) -> Result<Vec<MemberKeysRow>, ClientError> {
-        self.ask(Method::DELETE, &format!("/v1/keys/{key}"), &()).await
-    }
-
-    /// Makes the agent leave the cluster and stop.
-    pub(crate) async fn leave(&self) -> Result<(), ClientError> {
-        self.ask(Method::POST, "/v1/leave", &()).await
-    }
-
-    /// Makes the agent look its seeds up now.
-    pub(crate) async fn refresh(&self) -> Result<(), ClientError> {
-        self.ask(Method::POST, "/v1/refresh", &()).await
-    }
-
-    /// Makes the agent drop all datagrams from and to `addrs`. An empty list ends the block.
-    pub(crate) async fn block(&self, addrs: Vec<SocketAddr>) -> Result<(), ClientError> {
-        self.ask(Method::POST, "/v1/block", &BlockRequest { addrs }).await
-    }
-
-    /// Follows the events of the agent, starting with a `snapshot`.
-    pub(crate) async fn events(&self) -> Result<EventStream, ClientError> {
-        self.follow("/v1/events").await
-    }
-
-    /// Follows the events of the agent, starting with up to `count` past ones.
-    pub(crate) async fn events_after(&self, count: usize) -> Result<EventStream, ClientError> {
-        self.follow(&format!("/v1/events?past={count}")).await
-    }
-
-    /// Sends a message to all members.
-    pub(crate) async fn publish(
-        &self,
-        topic: &str,
-        message: &PublishRequest,
-    ) -> Result<(), ClientError> {
-        self.ask(Method::POST, &messages_path(topic), message).await
-    }
-
-    /// Follows the messages of a topic, after the one with the id `known`.
-    pub(crate) async fn messages(
-        &self,
-        topic: &str,
-        known: Option<String>,
-    ) -> Result<EventStream, ClientError> {
-        self.follow_after(&messages_path(topic), known).await
-    }
-
-    async fn follow(&self, path: &str) -> Result<EventStream, ClientError> {
+    pub(super) async fn follow(&self, path: &str) -> Result<EventStream, ClientError> {
         self.follow_after(path, None).await
     }
 
-    async fn follow_after(
+    pub(super) async fn follow_after(
         &self,
         path: &str,
         known: Option<String>,
@@ -253,7 +90,7 @@ impl Client {
         Ok(EventStream { body, unread: Vec::new(), last_id: known })
     }
 
-    async fn ask<A: DeserializeOwned>(
+    pub(super) async fn ask<A: DeserializeOwned>(
         &self,
         method: Method,
         path: &str,
@@ -329,26 +166,6 @@ impl From<hyper::Error> for ClientError {
     }
 }
 
-fn service_path(name: &str, owner: Option<&str>) -> String {
-    match owner {
-        Some(owner) => format!("/v1/services/{name}?owner={owner}"),
-        None => format!("/v1/services/{name}"),
-    }
-}
-
-/// Returns the path of a topic, which may be any text.
-fn messages_path(topic: &str) -> String {
-    let mut path = "/v1/messages/".to_owned();
-    for byte in topic.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~/".contains(&byte) {
-            path.push(byte.into());
-        } else {
-            path += &format!("%{byte:02X}");
-        }
-    }
-    path
-}
-
 async fn collect(body: Incoming) -> Result<Bytes, ClientError> {
     Limited::new(body, MAX_ANSWER_BYTES)
         .collect()
@@ -402,13 +219,42 @@ impl EventStream {
     }
 }
 
+/// A longer `--timeout` means this one. Later moments have no number.
+pub(super) const LONGEST_WAIT: Duration = Duration::from_secs(365 * 24 * 3600);
+
+/// Returns a client for the agent that `target` selects.
+pub(crate) fn client(target: &Target) -> anyhow::Result<Client> {
+    let dir = RuntimeDir::find(target.runtime_dir.as_deref())?;
+    Ok(Client::open(dir.select(target.node.as_deref())?))
+}
+
+/// Changes within this time are shown together.
+const CALM: Duration = Duration::from_millis(50);
+
+/// Waits for events, at most for `patience`, and returns those that come together. None if the agent has stopped.
+pub(super) async fn next_events(
+    events: &mut EventStream,
+    patience: Duration,
+) -> Result<Option<Vec<EventLine>>, ClientError> {
+    let mut new_events = Vec::new();
+    let mut end = Instant::now() + patience;
+    while let Ok(event) = timeout_at(end, events.next()).await {
+        let Some(event) = event? else { return Ok(None) };
+        if new_events.is_empty() {
+            end = end.min(Instant::now() + CALM);
+        }
+        new_events.push(event);
+    }
+    Ok(Some(new_events))
+}
+
 #[cfg(test)]
 mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::UnixListener;
 
     use super::*;
-    use crate::api::wire::EventKind;
+    use crate::api::events::EventKind;
 
     /// Starts a server that answers one request with `parts`, one after the other, and closes the
     /// connection.

@@ -9,9 +9,9 @@ use chisme::{Record, ServiceStatus};
 use chisme_terminal::{UsageError, complain};
 use tokio::time::{sleep, timeout};
 
-use super::commands::{changed, client};
-use super::connection::{Client, ClientError};
-use crate::api::wire::{Offer, StatusChange};
+use super::connection::{Client, ClientError, client};
+use super::exit_status::changed;
+use crate::api::services::{Offer, StatusChange};
 use crate::config::flags::Target;
 
 /// If the command does not renew its lease within this time, the agent deregisters the service.

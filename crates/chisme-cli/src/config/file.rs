@@ -10,10 +10,11 @@ use clap::{Arg, ArgAction};
 use serde::Deserialize;
 use toml::de::{DeTable, DeValue};
 
-use super::cookie::sources;
+use super::cookie::permissions::check_private;
 use super::flags;
-use crate::agent::checks::probe::CheckPlan;
-use crate::api::wire::{as_text, one, running};
+use crate::api::as_text;
+use crate::api::health_check::CheckPlan;
+use crate::api::services::{one, running};
 
 /// The maximum size of the file in bytes.
 const MAX_CONFIG_BYTES: u64 = 64 * 1024;
@@ -82,11 +83,7 @@ impl ConfigFile {
             .map_err(|problem| UsageError::new(format!("config file {shown}, {problem}")))?;
         file.path = path.to_owned();
         if file.settings.contains_key("cookie") {
-            sources::check_private(
-                &format!("config file {shown}, which has a cookie,"),
-                path,
-                &metadata,
-            )?;
+            check_private(&format!("config file {shown}, which has a cookie,"), path, &metadata)?;
         }
         Ok(file)
     }

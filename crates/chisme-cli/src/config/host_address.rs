@@ -5,7 +5,7 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
 
-use chisme::IpNet;
+use chisme::{DEFAULT_PORT, IpNet};
 use chisme_terminal::system;
 use if_addrs::Interface;
 
@@ -130,6 +130,45 @@ fn list() -> String {
         }
     }
     all.join(", ")
+}
+
+/// Returns the addresses at which an agent would listen if it started now.
+pub(crate) fn bound(addresses: &[HostAddress]) -> Result<Vec<SocketAddr>, String> {
+    resolve(addresses, DEFAULT_PORT)
+}
+
+/// Returns the addresses that an agent advertises now. Those of interfaces and networks may change later.
+///
+/// # Errors
+/// Why other nodes could not use them.
+pub(crate) fn advertised(addresses: &[HostAddress]) -> Result<Vec<SocketAddr>, String> {
+    let addrs = resolve(addresses, 0)?;
+    for addr in &addrs {
+        let ip = addr.ip().to_canonical();
+        let is_broadcast = ip == IpAddr::from([255; 4]);
+        if ip.is_unspecified() || ip.is_multicast() || is_broadcast {
+            return Err(format!(
+                "\"{addr}\" is no address by which others reach one node; give one of this host, or leave it out"
+            ));
+        }
+    }
+    Ok(addrs)
+}
+
+/// Returns the addresses that these stand for, one for each family.
+fn resolve(addresses: &[HostAddress], default_port: u16) -> Result<Vec<SocketAddr>, String> {
+    let mut addrs: Vec<SocketAddr> = Vec::new();
+    for address in addresses {
+        for addr in address.resolve(default_port)? {
+            if addrs.iter().any(|known| known.is_ipv4() == addr.is_ipv4()) {
+                return Err(format!(
+                    "{addr} is a second address of its family; one IPv4 and one IPv6 address are allowed"
+                ));
+            }
+            addrs.push(addr);
+        }
+    }
+    Ok(addrs)
 }
 
 #[cfg(test)]

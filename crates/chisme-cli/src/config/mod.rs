@@ -1,4 +1,9 @@
+//! What the user has asked for: the command line, the configuration file and the cookie.
+//!
+//! `flags` defines each setting once, `file` reads the same settings from TOML, and `settings` merges and validates them.
+
 pub(crate) mod cookie;
+pub(crate) mod dns_domain;
 mod file;
 pub(crate) mod flags;
 pub(crate) mod host_address;

@@ -4,8 +4,7 @@ use std::net::{SocketAddr, UdpSocket};
 
 use chisme::{AddressWatch, Cluster};
 
-use crate::config::host_address::HostAddress;
-use crate::config::settings::{advertised, bound};
+use crate::config::host_address::{HostAddress, advertised, bound};
 
 /// Advertises the address that an interface has got, until the node stops. `known` are the present ones.
 pub(super) async fn follow(cluster: Cluster, places: Vec<HostAddress>, mut known: Vec<SocketAddr>) {

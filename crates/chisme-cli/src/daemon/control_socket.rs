@@ -10,9 +10,11 @@ use tokio::net::UnixListener;
 use tokio::sync::watch;
 
 use crate::agent::registry::Services;
-use crate::agent::reload::CookieFile;
+use crate::config::cookie::save::CookieFile;
 use crate::http::server::Server;
-use crate::runtime_dir::directory::{Claim, NodeFile, RuntimeDir};
+use crate::runtime_dir::claim::Claim;
+use crate::runtime_dir::directory::RuntimeDir;
+use crate::runtime_dir::node_file::NodeFile;
 
 /// The control socket of an agent.
 pub(super) struct Control {

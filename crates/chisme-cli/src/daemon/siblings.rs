@@ -7,7 +7,8 @@ use chisme::NodeName;
 use chisme::proto::Sibling;
 use tokio::sync::watch;
 
-use crate::runtime_dir::directory::{NodeFile, RuntimeDir};
+use crate::runtime_dir::directory::RuntimeDir;
+use crate::runtime_dir::node_file::NodeFile;
 
 /// A directory that has changed within this time is read again even if its modification time is the
 /// same, because two changes may have the same time stamp.
@@ -78,7 +79,7 @@ mod tests {
     use std::os::unix::net::UnixListener;
 
     use super::*;
-    use crate::runtime_dir::directory::Claim;
+    use crate::runtime_dir::claim::Claim;
 
     fn runs(dir: &RuntimeDir, name: &str, cluster: &str, port: u16) -> (Claim, UnixListener) {
         let (claim, listener) = dir.claim(&name.parse().expect("valid")).expect("free");

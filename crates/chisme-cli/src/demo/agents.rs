@@ -14,12 +14,10 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 use tokio::sync::mpsc;
 
-use crate::api::wire::EventLine;
+use crate::api::events::EventLine;
 use crate::client::connection::Client;
+use crate::process::parent_death::PARENT;
 use crate::runtime_dir::directory::RuntimeDir;
-
-/// The environment variable with the process id of the demo. The agent ends when that process ends.
-const PARENT: &str = "CHISME_DEMO_PARENT";
 
 /// The number of log lines that are shown if an agent ends unexpectedly.
 const LOG_LINES: usize = 12;
@@ -183,20 +181,6 @@ impl Agent {
         }
         if tokio::time::timeout(GOODBYE, child.wait()).await.is_err() {
             _ = child.kill().await;
-        }
-    }
-}
-
-/// Called by an agent. If a demo has started it, the kernel kills it when the demo ends for any
-/// reason.
-pub(crate) fn die_with_the_demo() {
-    #[cfg(target_os = "linux")]
-    if let Ok(parent) = std::env::var(PARENT) {
-        let asked = rustix::process::set_parent_process_death_signal(Some(Signal::KILL));
-        // The demo may have ended before.
-        let present_parent = rustix::process::getppid().map(Pid::as_raw_pid);
-        if asked.is_err() || present_parent != parent.parse().ok() {
-            std::process::exit(1);
         }
     }
 }

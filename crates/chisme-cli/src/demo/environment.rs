@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 
 use super::agents::{Agent, Home, Output};
 use super::table::{Screen, seen_after};
-use crate::api::wire::EventLine;
+use crate::api::events::EventLine;
 use crate::dns::static_zone::{Entry, FixedZone};
 
 /// The number of agents.

@@ -13,7 +13,6 @@ mod table;
 use std::process::ExitCode;
 use std::time::Duration;
 
-pub(crate) use self::agents::die_with_the_demo;
 use self::environment::Stage;
 use crate::process::interrupt::interrupted;
 

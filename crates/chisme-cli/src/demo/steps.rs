@@ -7,7 +7,9 @@ use anyhow::{Context, bail, ensure};
 
 use super::environment::{AGENTS, MOVED, Stage, ZONE};
 use super::table::print;
-use crate::api::wire::{EventKind, EventLine, StatusReport, unix_nanos};
+use crate::api::events::{EventKind, EventLine};
+use crate::api::status::StatusReport;
+use crate::api::time::unix_nanos;
 
 /// The time to read the title of a step before it runs, and its result afterwards.
 const READING_TIME: Duration = Duration::from_secs(2);

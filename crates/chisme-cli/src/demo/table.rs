@@ -4,7 +4,7 @@ use std::io::{self, Write};
 
 use chisme_terminal::{Cell, Table, stdout_has_colours, stdout_is_live};
 
-use crate::api::wire::EventKind;
+use crate::api::events::EventKind;
 use crate::client::colours;
 
 /// The status of one agent in the view of another. None if it is unknown there.

@@ -6,8 +6,10 @@ use std::time::Duration;
 use chisme::{Endpoints, Member, MemberState, Record, Service, Snapshot};
 use hickory_proto::op::{Message, MessageType};
 
-use super::response::{self, Transport};
-use super::{Domain, Responder};
+use super::query::Transport;
+use super::responder::Responder;
+use super::response;
+use crate::config::dns_domain::Domain;
 
 /// A DNS server that knows a few members.
 pub struct NameServer(Responder);

@@ -14,12 +14,15 @@ use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
+use super::query::Transport;
 use super::rate_limit::RateLimit;
-use super::response::{self, Transport};
-use super::{Domain, Responder};
+use super::responder::Responder;
+use super::response;
+use crate::config::dns_domain::Domain;
 use crate::config::host_address::bind_error;
 use crate::config::settings::Settings;
-use crate::listener::{self, Client, Clients};
+use crate::listener::clients::{Client, Clients};
+use crate::listener::socket;
 use crate::process::panics;
 
 /// The maximum number of TCP connections.
@@ -63,7 +66,7 @@ impl Server {
     pub(crate) async fn bind(settings: &Settings) -> anyhow::Result<Option<Self>> {
         let args = &settings.args;
         let Some(addr) = args.dns else { return Ok(None) };
-        let runtime = listener::spawn_runtime("dns").context("cannot start a thread")?;
+        let runtime = socket::spawn_runtime("dns").context("cannot start a thread")?;
         let sockets = runtime.spawn(Sockets::bind(addr)).await?;
         let origin = settings.sources.origin("dns");
         let sockets = sockets.map_err(|error| bind_error(addr, &origin, &error))?;
@@ -92,7 +95,7 @@ impl Sockets {
         let mut tries = 0;
         loop {
             let udp = UdpSocket::bind(addr).await?;
-            match listener::bind(udp.local_addr()?) {
+            match socket::bind(udp.local_addr()?) {
                 Ok(tcp) => return Ok(Self { udp, tcp }),
                 // The kernel has chosen a port that is free for UDP only.
                 Err(_) if addr.port() == 0 && tries < PORT_TRIES => tries += 1,

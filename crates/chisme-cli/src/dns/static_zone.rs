@@ -9,10 +9,11 @@ use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::RecordType;
 use parking_lot::Mutex;
 
-use super::names::Domain;
-use super::response::{self, Transport};
+use super::query::{self, Transport};
+use super::response;
 use super::server::Sockets;
 use super::zone::{Answer, Record, Target, Zone, before};
+use crate::config::dns_domain::Domain;
 
 /// How long a resolver may keep a record.
 const TTL: Duration = Duration::from_secs(5);
@@ -57,7 +58,7 @@ impl FixedZone {
 
 /// Returns the answer to a message, or none if it deserves none.
 fn answer(zone: &Zone, entries: &[Entry], message: &[u8], transport: Transport) -> Option<Vec<u8>> {
-    let question = match response::read(message) {
+    let question = match query::read(message) {
         Ok(question) => question,
         Err(refusal) => return refusal,
     };

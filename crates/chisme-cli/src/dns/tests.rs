@@ -1,15 +1,19 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
 
-use chisme::{Endpoints, Member, MemberState, Record, Service, ServiceStatus};
+use chisme::{Endpoints, Member, MemberState, Record, Service, ServiceStatus, Snapshot};
 use hickory_proto::op::{Edns, Message, Query, ResponseCode};
 use hickory_proto::rr::{Name, RData, RecordType};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
 
 use super::fuzzing::NameServer;
+use super::query::Transport;
+use super::responder::Responder;
 use super::server::{MAX_CONNECTIONS, Sockets};
-use super::*;
+use crate::config::dns_domain::Domain;
 
 const BILLING: &str = "billing.service.chisme.internal.";
 

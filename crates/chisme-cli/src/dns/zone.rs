@@ -8,8 +8,9 @@ use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::RecordType;
 
 use super::directory::{Directory, Instance};
-use super::names::{self, Domain};
-use super::response::{Question, SMALLEST_RECORD};
+use super::names;
+use super::query::Question;
+use crate::config::dns_domain::Domain;
 
 /// The names below a domain.
 pub(super) struct Zone {
@@ -184,3 +185,6 @@ pub(super) fn before<'a>(name: &'a str, domain: &str) -> Option<&'a str> {
     let rest = name.strip_suffix(domain)?;
     if rest.is_empty() { Some(rest) } else { rest.strip_suffix('.') }
 }
+
+/// The length of an A record, the smallest one.
+pub(super) const SMALLEST_RECORD: usize = 16;

@@ -1,4 +1,14 @@
+//! The HTTP API of an agent, on its control socket and on the address of `--http`.
+//!
+//! A request passes `server`, `access`, `request_limits` and `schedule`. Then `router` hands it to `handlers`, `consul` or
+//! `prometheus_sd`. `json_list` streams long responses, and `response_memory` estimates what they hold.
+
+pub(crate) mod access;
 mod consul;
+mod errors;
+mod handler_state;
+mod handlers;
+mod json_body;
 mod json_list;
 mod prometheus_sd;
 mod request_limits;

@@ -8,7 +8,7 @@ use axum::response::Response;
 use chisme::Instance;
 use serde::Serialize;
 
-use super::consul::Discovery;
+use super::handler_state::Shared;
 use super::json_list::list;
 use super::service_entries::{entries, keys};
 
@@ -24,23 +24,23 @@ struct TargetGroup {
 }
 
 /// Answers with the instances of all services.
-pub(super) async fn targets(State(discovery): State<Discovery>) -> Response {
-    answer(&discovery, None)
+pub(super) async fn targets(State(shared): State<Shared>) -> Response {
+    answer(&shared, None)
 }
 
 /// Answers with the instances of one service.
 pub(super) async fn targets_of_service(
-    State(discovery): State<Discovery>,
+    State(shared): State<Shared>,
     Path(name): Path<String>,
 ) -> Response {
-    answer(&discovery, Some(&name))
+    answer(&shared, Some(&name))
 }
 
 /// Lists instances in any status, because the metrics of a service that fails are the most interesting ones.
-fn answer(discovery: &Discovery, name: Option<&str>) -> Response {
-    let snapshot = discovery.agent.cluster.snapshot();
+fn answer(shared: &Shared, name: Option<&str>) -> Response {
+    let snapshot = shared.agent.cluster.snapshot();
     let keys = keys(&entries(&snapshot, name));
-    list(&discovery.agent.cluster, snapshot, keys, |snapshot, key| {
+    list(&shared.agent.cluster, snapshot, keys, |snapshot, key| {
         TargetGroup::new(key.instance(snapshot)?)
     })
 }

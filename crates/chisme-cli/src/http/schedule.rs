@@ -6,16 +6,14 @@
 use axum::BoxError;
 use axum::body::{Body, BodyDataStream, Bytes, HttpBody};
 use axum::extract::{Extension, Request};
-use axum::http::StatusCode;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use futures_util::stream::{self, Fuse};
 use futures_util::{FutureExt, StreamExt};
 
-use super::request_limits::problem;
 use super::response_memory::Retained;
-use crate::listener::Client;
-use crate::process::panics::{self, Panicked};
+use crate::listener::clients::Client;
+use crate::process::panics;
 
 /// The paths that liveness and readiness probes use. Their handlers must stay cheap.
 const PROBES: [&str; 2] = ["/v1/health", "/ready"];
@@ -45,12 +43,6 @@ pub(super) async fn schedule(
         panics::isolate_async(next.run(request)).await
     };
     served.into_response()
-}
-
-impl IntoResponse for Panicked {
-    fn into_response(self) -> Response {
-        problem(StatusCode::INTERNAL_SERVER_ERROR, self.to_string())
-    }
 }
 
 fn send_in_turns(mut response: Response, client: Client) -> Response {
@@ -109,16 +101,16 @@ mod tests {
 
     use super::*;
     use crate::http::server::Server;
-    use crate::listener;
+    use crate::listener::socket;
     use crate::process::panics::tests::expect_survival;
 
     /// Serves `router` and a probe, as `--http` does.
     fn serve(router: Router) -> SocketAddr {
         let router = router.route("/v1/health", get("ok")).route("/list", get("ok"));
         let server = Server::new("test", router.layer(middleware::from_fn(schedule)));
-        let runtime = listener::spawn_runtime("test").expect("a thread");
+        let runtime = socket::spawn_runtime("test").expect("a thread");
         let _runtime = runtime.enter();
-        let socket = listener::bind(([127, 0, 0, 1], 0).into()).expect("a free port");
+        let socket = socket::bind(([127, 0, 0, 1], 0).into()).expect("a free port");
         let addr = socket.local_addr().expect("bound");
         runtime.spawn(async move {
             let (_stop, stopping) = watch::channel(false);

@@ -1,18 +1,26 @@
 //! Serves the HTTP API on a listener, one request for each connection.
 
 use std::io;
+use std::net::{Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 
+use anyhow::Context;
 use axum::Router;
 use axum::serve::Listener;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpListener;
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio_io_timeout::TimeoutWriter;
 
-use crate::listener::{Client, Clients, Source};
+use crate::config::host_address::bind_error;
+use crate::config::settings::Settings;
+use crate::listener::clients::{Client, Clients};
+use crate::listener::source::Source;
+use crate::listener::{descriptors, socket};
 
 /// The maximum number of connections of one listener: 1,000 blocking queries, and room for other clients.
 pub(crate) const MAX_CONNECTIONS: usize = 1280;
@@ -76,4 +84,37 @@ where
     if let Err(error) = ended {
         tracing::debug!(%error, "a client of the API was dropped");
     }
+}
+
+/// The socket of `--http`, and the thread that it belongs to.
+pub(crate) struct Http {
+    pub(crate) listener: TcpListener,
+    pub(crate) runtime: Handle,
+}
+
+/// Opens the address of the API, if the user wants one.
+pub(crate) fn bind_http(settings: &Settings) -> anyhow::Result<Option<Http>> {
+    let Some(addr) = settings.args.http else { return Ok(None) };
+    let runtime = socket::spawn_runtime("http").context("cannot start a thread")?;
+    let _runtime = runtime.enter();
+    let mut bound = socket::bind(addr);
+    if addr.ip() == Ipv6Addr::UNSPECIFIED && bound.as_ref().is_err_and(lacks_ipv6) {
+        // These are all addresses of this host.
+        bound = socket::bind((Ipv4Addr::UNSPECIFIED, addr.port()).into());
+    }
+    let origin = settings.sources.origin("http");
+    let listener = bound.map_err(|error| bind_error(addr, &origin, &error))?;
+    let connections = descriptors::affordable(MAX_CONNECTIONS);
+    if connections < MAX_CONNECTIONS {
+        let wanted = descriptors::WANTED;
+        tracing::warn!(
+            "the HTTP API can keep only {connections} connections: raise the limit of open files (ulimit -n) to {wanted}"
+        );
+    }
+    Ok(Some(Http { listener, runtime: runtime.clone() }))
+}
+
+fn lacks_ipv6(error: &std::io::Error) -> bool {
+    let errno = rustix::io::Errno::from_io_error(error);
+    matches!(errno, Some(rustix::io::Errno::AFNOSUPPORT | rustix::io::Errno::ADDRNOTAVAIL))
 }

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use metrics::{Counter, counter, describe_counter};
 use tokio::sync::oneshot;
 
-use super::Source;
+use super::source::Source;
 use super::worker::Turn;
 
 /// The maximum memory that the unsent responses of one listener hold, in bytes. A single response may be larger.

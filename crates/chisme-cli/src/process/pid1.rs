@@ -8,6 +8,8 @@ use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process, wait};
 use signal_hook::iterator::SignalsInfo;
 use signal_hook::iterator::exfiltrator::WithOrigin;
 
+use super::core_dumps::hide_memory;
+
 /// The signals for which an agent has a handler. Others would end it without a leave.
 const FOR_AGENT: [Signal; 3] = [Signal::TERM, Signal::INT, Signal::HUP];
 
@@ -18,7 +20,7 @@ pub(crate) fn run_child_of_process_1() -> Option<ExitCode> {
         return None;
     }
     // The cookie may be among its variables and arguments.
-    crate::daemon::start::hide_memory();
+    hide_memory();
     // The kernel ignores signals to process 1 for which it has no handler.
     let mut received = SignalsInfo::<WithOrigin>::new(FOR_AGENT.map(Signal::as_raw)).ok()?;
     let program = env::current_exe().ok()?;

@@ -5,7 +5,6 @@
 //! program, the guard ends what the program has left behind. If the guard itself is killed, the kernel signals the program.
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::io::stdin;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
@@ -21,6 +20,7 @@ use signal_hook::iterator::SignalsInfo;
 use signal_hook::iterator::exfiltrator::WithOrigin;
 
 use super::pid1::wait_for;
+use super::procfs::{children, ignores_hangup, process_group};
 
 /// The signals that reach the program through `chisme run`.
 pub(crate) const FORWARDED: [Signal; 6] =
@@ -47,34 +47,6 @@ static HAS_ENDED: AtomicBool = AtomicBool::new(false);
 /// Then the program belongs to the same process group: it can read from the terminal, and gets Ctrl-C from there.
 pub(crate) fn has_terminal(run: Option<Pid>) -> bool {
     run.is_some() && run == process_group() && tcgetpgrp(stdin()).ok() == run
-}
-
-/// Returns the process group of this process. None if it belongs to another PID namespace: `getpgrp` of rustix does not allow
-/// for that.
-fn process_group() -> Option<Pid> {
-    id_in_stat(2)
-}
-
-/// Returns the leader of the session of this process. None if it belongs to another PID namespace.
-pub(crate) fn session_leader() -> Option<Pid> {
-    id_in_stat(3)
-}
-
-/// Returns a process id from `/proc/self/stat`. `field` counts from the one after the program name.
-fn id_in_stat(field: usize) -> Option<Pid> {
-    let stat = fs::read_to_string("/proc/self/stat").ok()?;
-    // The name of the program stands in brackets, and may contain anything.
-    let (_, after_name) = stat.rsplit_once(')')?;
-    let id = after_name.split_whitespace().nth(field)?;
-    Pid::from_raw(id.parse().ok()?)
-}
-
-/// Returns whether this process ignores SIGHUP, as `nohup` arranges it.
-pub(crate) fn ignores_hangup() -> bool {
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let ignored = ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or(0);
-    ignored >> (Signal::HUP.as_raw() - 1) & 1 == 1
 }
 
 /// Returns the signals to pass on. SIGHUP is none after `nohup`. Shells start programs in the background with SIGINT ignored,
@@ -106,17 +78,6 @@ fn end_rest() {
         }
         sleep(PAUSE);
     }
-}
-
-/// Returns the children of this process, as far as the kernel tells.
-fn children() -> Vec<Pid> {
-    let mut children = Vec::new();
-    for task in fs::read_dir("/proc/self/task").into_iter().flatten().flatten() {
-        let list = fs::read_to_string(task.path().join("children")).unwrap_or_default();
-        let ids = list.split_whitespace().filter_map(|id| Pid::from_raw(id.parse().ok()?));
-        children.extend(ids);
-    }
-    children
 }
 
 /// Runs a program for the process `parent`, which is `chisme run`. Returns the exit status of the program.

@@ -112,3 +112,6 @@ fn is_own_entry(path: &Path) -> bool {
     let Ok(metadata) = fs::symlink_metadata(path) else { return false };
     metadata.is_dir() && metadata.uid() == getuid().as_raw()
 }
+
+/// The directory of an agent that systemd runs. Commands look there if their user has none.
+pub(super) const SYSTEM_DIR: &str = "/run/chisme";

@@ -8,7 +8,7 @@ use hyper::Request;
 use hyper::header::HeaderValue;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 
-use super::probe::{Failure, connect};
+use super::tcp::{Failure, connect};
 
 /// The maximum size of an answer in bytes.
 const MAX_ANSWER_BYTES: usize = 4096;
@@ -54,7 +54,8 @@ mod tests {
     use hyper::service::service_fn;
 
     use super::*;
-    use crate::agent::checks::probe::{Answer, Check};
+    use crate::agent::checks::probe::Answer;
+    use crate::api::health_check::Check;
 
     /// Answers calls of the health protocol: `billing` is serving, and others are not.
     async fn answer_health(request: Request<Incoming>) -> Result<Response<BoxBody>, Infallible> {

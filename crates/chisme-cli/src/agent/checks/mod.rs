@@ -1,3 +1,8 @@
+//! Runs health checks. `schedule` repeats a check, and `probe` runs it once, with a file for each network protocol.
+
 #[cfg(feature = "grpc")]
 mod grpc;
-pub(crate) mod probe;
+mod http;
+mod probe;
+pub(super) mod schedule;
+mod tcp;

@@ -1,13 +1,12 @@
-//! `chisme members`: prints the table of members.
+//! `chisme members` and `chisme nodes`: list the members.
 
 use std::process::ExitCode;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
-use chisme::Member;
-use chisme_terminal::{Table, complain, out, stdout_has_colours};
+use chisme_terminal::{complain, out, stdout_has_colours};
 
-use crate::client::colours;
 use crate::client::connection::Client;
+use crate::client::tables::member_table;
 
 /// `chisme members`
 pub(crate) async fn members(agent: &Client, json: bool) -> anyhow::Result<ExitCode> {
@@ -16,84 +15,16 @@ pub(crate) async fn members(agent: &Client, json: bool) -> anyhow::Result<ExitCo
         out(&format!("{}\n", serde_json::to_string(&members)?))?;
         return Ok(ExitCode::SUCCESS);
     }
-    out(&format!("{}\n", table(&members, SystemTime::now(), stdout_has_colours())))?;
+    out(&format!("{}\n", member_table(&members, SystemTime::now(), stdout_has_colours())))?;
     for problem in agent.status().await?.problems {
         complain(&problem);
     }
     Ok(ExitCode::SUCCESS)
 }
 
-/// Returns the table with one line per member.
-pub(super) fn table(members: &[Member], now: SystemTime, has_colours: bool) -> String {
-    let titles = ["NAME", "ADDRESS", "STATE", "SINCE", "FAMILY", "RTT"];
-    let mut table = Table::new(has_colours, &titles);
-    for member in members {
-        let name = if member.is_local {
-            format!("{} (this node)", member.name)
-        } else {
-            member.name.to_string()
-        };
-        let addrs: Vec<String> = member.endpoints.iter().map(|addr| addr.to_string()).collect();
-        let rtt = match member.rtt() {
-            Some(rtt) => milliseconds(rtt),
-            None => String::new(),
-        };
-        table.add_row([
-            name.into(),
-            or_dash(addrs.join(" ")).into(),
-            colours::member_state(member),
-            age(now.duration_since(member.since).unwrap_or_default()).into(),
-            member.family().into(),
-            or_dash(rtt).into(),
-        ]);
-    }
-    table.render()
-}
-
-/// Returns a dash for an empty cell, so that other programs can split a row at its spaces.
-pub(super) fn or_dash(text: String) -> String {
-    if text.is_empty() { "-".to_owned() } else { text }
-}
-
-/// Formats a round-trip time in milliseconds.
-fn milliseconds(rtt: Duration) -> String {
-    let micros = rtt.as_micros();
-    format!("{}.{:03} ms", micros / 1_000, micros % 1_000)
-}
-
-/// Formats an age by its two largest units.
-pub(super) fn age(age: Duration) -> String {
-    let text = humantime::format_duration(Duration::from_secs(age.as_secs())).to_string();
-    text.split(' ').take(2).collect::<Vec<_>>().join(" ")
-}
-
-#[cfg(test)]
-mod tests {
-    use chisme::{Endpoints, MemberState};
-
-    use super::*;
-
-    #[test]
-    fn table_has_line_per_member() {
-        let json = r#"{"name":"n2@a","state":"down","addrs":["10.0.0.7:4747"],"family":"ipv4",
-            "since":"2026-11-23T15:00:00Z","session":"1","local":false,"rtt_us":1250}"#;
-        let down: Member = serde_json::from_str(json).expect("valid");
-        let mut local = down.clone();
-        local.name = "n1@a".parse().expect("valid");
-        local.is_local = true;
-        let mut busy = Member::started("n3@a", 1);
-        busy.state = MemberState::Suspect;
-        busy.is_busy = true;
-        busy.endpoints = Endpoints::default();
-        let now = humantime::parse_rfc3339("2026-11-23T16:02:03Z").expect("valid");
-        let members = [local, down, busy];
-        let text = table(&members, now, false);
-        let lines: Vec<&str> = text.lines().collect();
-        assert_eq!(lines.len(), 4, "{text}");
-        assert!(lines[1].starts_with("n1@a (this node)") && lines[1].contains("1h 2m"), "{text}");
-        assert!(lines[2].contains("10.0.0.7:4747") && lines[2].contains("down"), "{text}");
-        assert!(lines[2].ends_with("1.250 ms") && lines[3].ends_with('-'), "{text}");
-        assert!(lines[3].contains("  suspect, busy  "), "{text}");
-        assert!(!text.contains('\x1b') && table(&members, now, true).contains('\x1b'));
-    }
+/// `chisme nodes`
+pub(crate) async fn nodes(agent: &Client) -> anyhow::Result<ExitCode> {
+    let names = agent.nodes().await?;
+    out(&names.iter().map(|name| format!("{name}\n")).collect::<String>())?;
+    Ok(ExitCode::SUCCESS)
 }

@@ -8,9 +8,10 @@ use chisme_terminal::{complain, out, visible};
 use tokio::io::AsyncWriteExt;
 use tokio::time::sleep;
 
-use super::{changed, reader_gone};
-use crate::api::wire::{MessageEvent, MessageLine, PublishRequest};
+use crate::api::messages::{MessageEvent, MessageLine, PublishRequest};
+use crate::client::closed_pipe::reader_gone;
 use crate::client::connection::{Client, ClientError};
+use crate::client::exit_status::changed;
 use crate::config::flags::SubscribeArgs;
 use crate::config::secret_variables;
 

@@ -12,10 +12,10 @@ use signal_hook::iterator::exfiltrator::WithOrigin;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
-use super::unique;
-use crate::agent::checks::probe::{Check, CheckPlan};
-use crate::api::wire::Offer;
+use crate::api::health_check::{Check, CheckPlan};
+use crate::api::services::Offer;
 use crate::client::lease::{LEASE, Registration, validate};
+use crate::config::flags::values::unique;
 use crate::config::flags::{RunArgs, Target};
 use crate::config::secret_variables;
 use crate::process::pid1::wait_for;

@@ -3,17 +3,16 @@
 use std::process::ExitCode;
 
 use anyhow::bail;
-use chisme::{Instance, MemberState, shutdown_signal};
-use chisme_terminal::{Table, out, stdout_has_colours};
+use chisme::{Instance, shutdown_signal};
+use chisme_terminal::{out, stdout_has_colours};
 
-use super::members::or_dash;
-use super::unique;
-use super::watch::next_events;
-use crate::api::wire::Offer;
+use crate::api::services::Offer;
 use crate::client::closed_pipe::reader_gone;
-use crate::client::colours;
-use crate::client::connection::{Client, ClientError};
+use crate::client::connection::{Client, ClientError, LONGEST_WAIT, next_events};
+use crate::client::exit_status::STOPPED;
 use crate::client::lease::{LEASE, Registration, validate};
+use crate::client::tables::service_table;
+use crate::config::flags::values::unique;
 use crate::config::flags::{RegisterArgs, Target};
 use crate::dns;
 
@@ -76,7 +75,7 @@ pub(crate) async fn watch_instances(
 async fn follow(agent: &Client, name: &str, json: bool) -> anyhow::Result<()> {
     let mut events = agent.events().await?;
     let mut printed = None;
-    while next_events(&mut events, super::LONGEST_WAIT).await?.is_some() {
+    while next_events(&mut events, LONGEST_WAIT).await?.is_some() {
         let mut instances = match agent.instances(name).await {
             Err(ClientError::NoAgent { .. }) => break,
             instances => instances?,
@@ -91,63 +90,12 @@ async fn follow(agent: &Client, name: &str, json: bool) -> anyhow::Result<()> {
             printed = Some(instances);
         }
     }
-    bail!(super::STOPPED)
+    bail!(STOPPED)
 }
 
 fn print(instances: &[Instance], json: bool) -> anyhow::Result<()> {
     if json {
         return out(&format!("{}\n", serde_json::to_string(instances)?));
     }
-    out(&format!("{}\n", table(instances, stdout_has_colours())))
-}
-
-/// Returns the table with one line per instance.
-pub(super) fn table(instances: &[Instance], has_colours: bool) -> String {
-    let titles = ["SERVICE", "NODE", "ADDRESS", "STATUS", "VERSION", "WEIGHT", "METADATA"];
-    let mut table = Table::new(has_colours, &titles);
-    for instance in instances {
-        let Instance { member, service } = instance;
-        let mut node = member.name.to_string();
-        if member.is_local {
-            node += " (this node)";
-        } else if member.is_busy {
-            node += " (suspected, busy)";
-        } else if member.state == MemberState::Suspect {
-            node += " (suspected)";
-        }
-        let addrs: Vec<String> = instance.addrs().map(|addr| addr.to_string()).collect();
-        let mut metadata = Vec::new();
-        for (key, value) in &service.metadata {
-            metadata.push(format!("{key}={value}"));
-        }
-        table.add_row([
-            service.name.clone().into(),
-            node.into(),
-            or_dash(addrs.join(" ")).into(),
-            colours::state(service.status.as_str()),
-            or_dash(service.version.clone()).into(),
-            service.weight.to_string().into(),
-            or_dash(metadata.join(" ")).into(),
-        ]);
-    }
-    table.render()
-}
-
-#[cfg(test)]
-mod tests {
-    use chisme::{Member, Service};
-
-    use super::*;
-
-    #[test]
-    fn table_marks_suspected_members() {
-        let mut member = Member::started("n1@a", 1);
-        member.state = MemberState::Suspect;
-        let mut instance = Instance { member, service: Service::new("billing", 80) };
-        let shown = table(std::slice::from_ref(&instance), false);
-        assert!(shown.contains("n1@a (suspected)  "), "{shown}");
-        instance.member.is_busy = true;
-        let shown = table(&[instance], false);
-        assert!(shown.contains("n1@a (suspected, busy)  "), "{shown}");
-    }
+    out(&format!("{}\n", service_table(instances, stdout_has_colours())))
 }

@@ -7,9 +7,7 @@ use std::time::Duration;
 
 use chisme_terminal::out;
 
-use super::keys::steps;
-use crate::agent::notices::{UNENCRYPTED_HINT, WRONG_KEY_HINT};
-use crate::api::wire::{SeedRow, StatusReport};
+use crate::api::status::{KeyRow, SeedRow, StatusReport, UNENCRYPTED_HINT, WRONG_KEY_HINT};
 use crate::client::connection::Client;
 
 /// `chisme status`
@@ -33,7 +31,7 @@ fn text(report: &StatusReport, socket: &Path) -> String {
     lines.push(("cookie", format!("from {}", report.cookie)));
     lines.push(("encrypt", report.encrypt.clone()));
     for key in &report.keys {
-        lines.push(("key", steps::describe(key)));
+        lines.push(("key", describe_key(key)));
     }
     lines.push(("version", report.version.clone()));
     let uptime = humantime::format_duration(Duration::from_secs(report.uptime_s));
@@ -120,12 +118,28 @@ fn counter(report: &StatusReport, name: &str) -> u64 {
     report.counters.get(name).copied().unwrap_or(0)
 }
 
+/// Describes a key of the agent: the origin of its cookie, its use, and when it last opened a datagram.
+fn describe_key(key: &KeyRow) -> String {
+    let KeyRow { key: id, cookie, .. } = key;
+    let what = match (key.seals, key.encrypts) {
+        (true, true) => "encrypts and opens datagrams".to_owned(),
+        (true, false) => "seals datagrams without encryption, and opens them".to_owned(),
+        (false, _) => format!("opens datagrams until `chisme keys revoke {id}`"),
+    };
+    let used = match &key.last_used {
+        Some(at) => format!("it last opened one at {at}"),
+        None => "it has opened none yet".to_owned(),
+    };
+    format!("{id} ({cookie}) {what}; {used}")
+}
+
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use crate::api::wire::{EventKind, KeyRow, Notice};
+    use crate::api::events::EventKind;
+    use crate::api::status::Notice;
 
     #[test]
     fn status_names_likely_reason_of_rejection() {

@@ -4,9 +4,10 @@ use std::process::ExitCode;
 
 use chisme_terminal::{UsageError, out, visible};
 
-use super::{changed, unique};
-use crate::api::wire::TagChanges;
+use crate::api::services::TagChanges;
 use crate::client::connection::Client;
+use crate::client::exit_status::changed;
+use crate::config::flags::values::unique;
 
 /// `chisme tags set`
 pub(crate) async fn set(

@@ -6,7 +6,7 @@ use std::time::Duration;
 use chisme_terminal::complain;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::client;
+use crate::client::connection::{LONGEST_WAIT, client};
 use crate::config::flags::{Target, WaitArgs};
 
 /// How often the agent is asked.
@@ -14,7 +14,7 @@ const PERIOD: Duration = Duration::from_millis(200);
 
 /// `chisme wait`: exit status 1 if the time is up.
 pub(crate) async fn wait(args: &WaitArgs, target: &Target) -> anyhow::Result<ExitCode> {
-    let end = Instant::now() + args.timeout.min(super::LONGEST_WAIT);
+    let end = Instant::now() + args.timeout.min(LONGEST_WAIT);
     let mut problem = "the agent does not answer".to_owned();
     loop {
         match timeout_at(end, missing(args, target)).await {

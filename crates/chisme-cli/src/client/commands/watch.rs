@@ -10,17 +10,14 @@ use chisme::{Instance, Member, MemberState};
 use chisme_terminal::{UsageError, out, stdout_has_colours, stdout_is_live, visible};
 use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
 use tokio::sync::oneshot;
-use tokio::time::{Instant, timeout_at};
 
-use super::members::{self, age};
-use super::services;
-use crate::api::wire::{EventLine, StatusReport};
+use crate::api::events::EventLine;
+use crate::api::status::StatusReport;
 use crate::client::colours;
-use crate::client::connection::{Client, ClientError, EventStream};
+use crate::client::connection::{Client, ClientError, next_events};
+use crate::client::exit_status::STOPPED;
+use crate::client::tables::{age, member_table, service_table};
 use crate::process::interrupt::interrupted;
-
-/// Changes within this time are shown together.
-const CALM: Duration = Duration::from_millis(50);
 
 /// How often the ages are updated.
 const TICK: Duration = Duration::from_secs(1);
@@ -114,13 +111,13 @@ async fn show(agent: &Client) -> anyhow::Result<ExitCode> {
     let mut events = agent.events_after(MAX_EVENTS).await?;
     let mut latest = VecDeque::new();
     loop {
-        let Some(new_events) = next_events(&mut events, TICK).await? else { bail!(super::STOPPED) };
+        let Some(new_events) = next_events(&mut events, TICK).await? else { bail!(STOPPED) };
         for event in new_events {
             latest.push_front(event);
         }
         latest.truncate(MAX_EVENTS);
         let picture = match fetch(agent).await {
-            Err(ClientError::NoAgent { .. }) => bail!(super::STOPPED),
+            Err(ClientError::NoAgent { .. }) => bail!(STOPPED),
             picture => picture?,
         };
         let height = match tcgetwinsize(std::io::stdout()) {
@@ -130,23 +127,6 @@ async fn show(agent: &Client) -> anyhow::Result<ExitCode> {
         let lines = lines(&picture, &latest, height, stdout_has_colours());
         out(&format!("{BEGIN}{}{END}", lines.join("\n")))?;
     }
-}
-
-/// Waits for events, at most for `patience`, and returns those that come together. None if the agent has stopped.
-pub(super) async fn next_events(
-    events: &mut EventStream,
-    patience: Duration,
-) -> Result<Option<Vec<EventLine>>, ClientError> {
-    let mut new_events = Vec::new();
-    let mut end = Instant::now() + patience;
-    while let Ok(event) = timeout_at(end, events.next()).await {
-        let Some(event) = event? else { return Ok(None) };
-        if new_events.is_empty() {
-            end = end.min(Instant::now() + CALM);
-        }
-        new_events.push(event);
-    }
-    Ok(Some(new_events))
 }
 
 async fn fetch(agent: &Client) -> Result<Picture, ClientError> {
@@ -178,10 +158,10 @@ fn lines(
         lines.push(visible(problem));
     }
     lines.push(String::new());
-    add_table(&mut lines, &members::table(&picture.members, now, has_colours), height / 2);
+    add_table(&mut lines, &member_table(&picture.members, now, has_colours), height / 2);
     if !picture.services.is_empty() {
         lines.push(String::new());
-        add_table(&mut lines, &services::table(&picture.services, has_colours), height / 4);
+        add_table(&mut lines, &service_table(&picture.services, has_colours), height / 4);
     }
     lines.push(String::new());
     for event in latest {

@@ -11,10 +11,10 @@ use clap::{Arg, ArgAction, Args, ValueEnum};
 use tracing_subscriber::filter::Targets;
 
 use super::values;
-use crate::config::cookie::sources::CookieText;
+use crate::api::cookie_text::CookieText;
+use crate::config::dns_domain::Domain;
 use crate::config::host_address::HostAddress;
 use crate::config::node_name;
-use crate::dns::Domain;
 use crate::logging;
 
 /// All settings of an agent: `chisme agent` and `chisme check` take them.

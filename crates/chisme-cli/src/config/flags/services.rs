@@ -7,7 +7,7 @@ use chisme::ServiceStatus;
 use clap::{Args, Subcommand};
 
 use super::values;
-use crate::agent::checks::probe::{Check, CheckPlan};
+use crate::api::health_check::{Check, CheckPlan};
 
 /// `chisme services`
 #[derive(Debug, Subcommand)]

@@ -1,5 +1,6 @@
 //! Parses values for which the errors of the standard library do not say what is allowed.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -7,8 +8,9 @@ use chisme::form::parse_duration;
 use chisme::proto::VersionRange;
 use chisme::seed::{ParseSeedError, Seed};
 use chisme::{IpNet, Record, RecordError, Service};
+use chisme_terminal::UsageError;
 
-use crate::dns::Domain;
+use crate::config::dns_domain::Domain;
 
 /// Parses `IP:PORT`.
 pub(super) fn address(text: &str) -> Result<SocketAddr, String> {
@@ -112,6 +114,18 @@ pub(super) fn pair(text: &str) -> Result<(String, String), String> {
         Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
         _ => Err(format!("{text:?} is no pair: expected KEY=VALUE, as in zone=eu-1")),
     }
+}
+
+/// Returns a map with these pairs, each of which the user has given as `KEY=VALUE`.
+pub(crate) fn unique(pairs: Vec<(String, String)>) -> Result<BTreeMap<String, String>, UsageError> {
+    let mut map = BTreeMap::new();
+    for (key, value) in pairs {
+        if map.contains_key(&key) {
+            return Err(UsageError::new(format!("KEY=VALUE: {key:?} is given twice")));
+        }
+        map.insert(key, value);
+    }
+    Ok(map)
 }
 
 #[cfg(test)]

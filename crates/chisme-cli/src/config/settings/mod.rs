@@ -3,36 +3,31 @@
 //! [`AgentArgs`] has each setting with its type, and clap takes a flag before its environment variable. This module adds the
 //! configuration file, and checks what depends on several settings or on this host. It starts nothing and opens no socket.
 
+pub(crate) mod origin;
 mod record;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeMap;
-use std::error::Error as _;
 use std::ffi::OsString;
-use std::fmt;
-use std::net::{IpAddr, SocketAddr};
-use std::num::{IntErrorKind, ParseIntError};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use chisme::proto::MAX_SEEDS;
-use chisme::{DEFAULT_PORT, NodeName, Record};
+use chisme::{NodeName, Record};
 use chisme_terminal::UsageError;
-use clap::error::{ContextKind, ContextValue};
 use clap::{ArgMatches, FromArgMatches};
 
+use self::origin::{Origin, Sources};
 use super::cookie::sources::CookieSources;
 use super::file::ConfigFile;
 use super::flags::{self, AgentArgs, RELOADED};
-use super::host_address::HostAddress;
-use crate::api::wire::Offer;
+use super::host_address::{advertised, bound};
+use crate::api::services::Offer;
 use crate::process::home_dir::tilde;
 
 /// The seed of an agent without `--connect` and `CLUSTER_DNS_NAME`, as in Malla's guide.
 const DEFAULT_SEED: &str = "malla.local";
-
-/// The environment variable that names the default seed.
-const CLUSTER_DNS_NAME: &str = "CLUSTER_DNS_NAME";
 
 /// The maximum number of additional accepted cookies, the same as for a key ring.
 const MAX_ACCEPTED_COOKIES: usize = chisme::proto::MAX_ACCEPTED_KEYS;
@@ -57,27 +52,6 @@ pub(crate) struct Settings {
     pub(crate) record: Record,
     /// Its services that have a health check. They are not in `record`.
     pub(crate) checked: BTreeMap<String, Offer>,
-}
-
-/// The places where settings are, besides the environment variables of this process.
-pub(crate) struct Sources {
-    /// The command line.
-    pub(crate) words: Vec<OsString>,
-    /// The configuration file. Empty if there is none.
-    pub(crate) file: ConfigFile,
-}
-
-/// Where the value of a setting comes from.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Origin {
-    /// A flag, such as `--bind`.
-    Flag(String),
-    /// An environment variable.
-    Variable(String),
-    /// A key of the configuration file.
-    File(String, PathBuf),
-    /// The user has not set the value, so the default counts.
-    Default,
 }
 
 impl Settings {
@@ -162,94 +136,6 @@ fn parse(words: &[OsString], sources: &Sources) -> Result<(AgentArgs, ArgMatches
     Ok((args, matches.clone()))
 }
 
-impl Sources {
-    /// Returns the sources without a configuration file.
-    pub(crate) fn new(words: &[OsString]) -> Self {
-        Self { words: words.to_vec(), file: ConfigFile::default() }
-    }
-
-    /// Describes a wrong value in one line, which starts with its origin. clap always names the flag.
-    pub(crate) fn wrong_value(&self, error: &clap::Error) -> UsageError {
-        let Some(key) = flags::wrong_key(error) else { return UsageError::new(error.to_string()) };
-        let value = match error.get(ContextKind::InvalidValue) {
-            Some(ContextValue::String(value)) => value.as_str(),
-            _ => "",
-        };
-        let reason = match (error.source(), error.get(ContextKind::ValidValue)) {
-            (Some(reason), _) => match reason.downcast_ref().map(ParseIntError::kind) {
-                Some(IntErrorKind::InvalidDigit) => "expected a whole number".to_owned(),
-                Some(IntErrorKind::Zero) => "expected a whole number above 0".to_owned(),
-                _ => reason.to_string(),
-            },
-            (None, Some(ContextValue::Strings(valid))) if !valid.is_empty() => {
-                format!("expected {}", valid.join(" or "))
-            }
-            _ => "it needs a value".to_owned(),
-        };
-        UsageError::new(format!("{}: {value:?}: {reason}", self.origin(&key)))
-    }
-
-    /// Returns the command line with the keys of the configuration file. A key counts like a flag that the user has not
-    /// typed, unless its environment variable is set.
-    fn all_words(&self) -> Vec<OsString> {
-        let mut words = self.words.clone();
-        for (key, values) in &self.file.settings {
-            if !matches!(self.origin(key), Origin::File(..)) {
-                continue;
-            }
-            for value in values {
-                words.push(format!("{}={value}", flags::flag(key)).into());
-            }
-        }
-        if self.origin("connect") == Origin::Variable(CLUSTER_DNS_NAME.to_owned()) {
-            let mut word = OsString::from("--connect=");
-            word.push(std::env::var_os(CLUSTER_DNS_NAME).unwrap_or_default());
-            words.push(word);
-        }
-        words
-    }
-
-    /// Returns where the value of a setting comes from.
-    pub(crate) fn origin(&self, key: &str) -> Origin {
-        if flags::is_typed(key, &self.words) {
-            return Origin::Flag(flags::flag(key));
-        }
-        let variable = flags::variable(key);
-        if flags::is_set(&variable) {
-            return Origin::Variable(variable);
-        }
-        if self.file.settings.contains_key(key) {
-            return Origin::File(key.to_owned(), self.file.path.clone());
-        }
-        if key == "connect" && flags::is_set(CLUSTER_DNS_NAME) {
-            return Origin::Variable(CLUSTER_DNS_NAME.to_owned());
-        }
-        Origin::Default
-    }
-}
-
-impl Origin {
-    /// Returns the rank of the origin. The value with the highest rank counts.
-    const fn rank(&self) -> u8 {
-        match self {
-            Self::Flag(_) => 3,
-            Self::Variable(_) => 2,
-            Self::File(..) => 1,
-            Self::Default => 0,
-        }
-    }
-}
-
-impl fmt::Display for Origin {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Flag(name) | Self::Variable(name) => f.write_str(name),
-            Self::File(key, path) => write!(f, "`{key}` in {}", tilde(path)),
-            Self::Default => f.write_str("the default"),
-        }
-    }
-}
-
 fn node_name(args: &AgentArgs, sources: &Sources) -> Result<NodeName, UsageError> {
     let (short, long) = match (&args.sname, &args.name) {
         (Some(short), Some(long)) => (short, long),
@@ -299,45 +185,6 @@ fn cookie_sources(args: &AgentArgs, sources: &Sources) -> Result<CookieSources, 
 fn bind_addresses(args: &AgentArgs, sources: &Sources) -> Result<Vec<SocketAddr>, UsageError> {
     bound(&args.bind)
         .map_err(|problem| UsageError::new(format!("{}: {problem}", sources.origin("bind"))))
-}
-
-/// Returns the addresses at which an agent would listen if it started now.
-pub(crate) fn bound(addresses: &[HostAddress]) -> Result<Vec<SocketAddr>, String> {
-    resolve(addresses, DEFAULT_PORT)
-}
-
-/// Returns the addresses that an agent advertises now. Those of interfaces and networks may change later.
-///
-/// # Errors
-/// Why other nodes could not use them.
-pub(crate) fn advertised(addresses: &[HostAddress]) -> Result<Vec<SocketAddr>, String> {
-    let addrs = resolve(addresses, 0)?;
-    for addr in &addrs {
-        let ip = addr.ip().to_canonical();
-        let is_broadcast = ip == IpAddr::from([255; 4]);
-        if ip.is_unspecified() || ip.is_multicast() || is_broadcast {
-            return Err(format!(
-                "\"{addr}\" is no address by which others reach one node; give one of this host, or leave it out"
-            ));
-        }
-    }
-    Ok(addrs)
-}
-
-/// Returns the addresses that these stand for, one for each family.
-fn resolve(addresses: &[HostAddress], default_port: u16) -> Result<Vec<SocketAddr>, String> {
-    let mut addrs: Vec<SocketAddr> = Vec::new();
-    for address in addresses {
-        for addr in address.resolve(default_port)? {
-            if addrs.iter().any(|known| known.is_ipv4() == addr.is_ipv4()) {
-                return Err(format!(
-                    "{addr} is a second address of its family; one IPv4 and one IPv6 address are allowed"
-                ));
-            }
-            addrs.push(addr);
-        }
-    }
-    Ok(addrs)
 }
 
 fn seeds(args: &AgentArgs, sources: &Sources) -> Result<Vec<String>, UsageError> {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use chisme::Record;
 use chisme_terminal::UsageError;
 
-use crate::api::wire::Offer;
+use crate::api::services::Offer;
 use crate::config::file::{ConfigFile, ServiceTable};
 use crate::process::home_dir::tilde;
 

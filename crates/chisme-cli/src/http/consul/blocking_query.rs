@@ -8,10 +8,9 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
 
-use chisme::Snapshot;
+use chisme::{Cluster, Snapshot};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::Discovery;
 use super::parameters::ConsulQuery;
 
 /// The pause between two looks at the view. Many members may change at the same time.
@@ -25,33 +24,30 @@ pub(super) fn index_of(answer: &impl Hash) -> u64 {
     (hasher.finish() >> 11).max(1)
 }
 
-impl Discovery {
-    /// Returns the present view, and the index of the answer that it leads to. If the client has this answer, waits for another
-    /// one, as long as the client wants. `index` returns the index for a view.
-    pub(super) async fn changed(
-        &self,
-        query: &ConsulQuery,
-        index: impl Fn(&Snapshot) -> u64,
-    ) -> (u64, Arc<Snapshot>) {
-        let cluster = &self.agent.cluster;
-        let mut deadline = Instant::now() + query.wait;
-        loop {
-            // Subscribe before reading the snapshot, so that no change is missed. The first event is only the present view.
-            let mut events = cluster.events();
-            events.next().await;
-            let snapshot = cluster.snapshot();
-            let present = index(&snapshot);
-            if query.known != Some(present) || Instant::now() >= deadline {
-                return (present, snapshot);
-            }
-            // A thousand waiting requests must not keep a thousand old views in memory.
-            drop(snapshot);
-            match timeout_at(deadline, events.next()).await {
-                Ok(Some(_)) => sleep(PAUSE).await,
-                // The node has stopped.
-                Ok(None) => deadline = Instant::now(),
-                Err(_) => {}
-            }
+/// Returns the present view, and the index of the answer that it leads to. If the client has this answer, waits for another
+/// one, as long as the client wants. `index` returns the index for a view.
+pub(super) async fn wait_for_change(
+    cluster: &Cluster,
+    query: &ConsulQuery,
+    index: impl Fn(&Snapshot) -> u64,
+) -> (u64, Arc<Snapshot>) {
+    let mut deadline = Instant::now() + query.wait;
+    loop {
+        // Subscribe before reading the snapshot, so that no change is missed. The first event is only the present view.
+        let mut events = cluster.events();
+        events.next().await;
+        let snapshot = cluster.snapshot();
+        let present = index(&snapshot);
+        if query.known != Some(present) || Instant::now() >= deadline {
+            return (present, snapshot);
+        }
+        // A thousand waiting requests must not keep a thousand old views in memory.
+        drop(snapshot);
+        match timeout_at(deadline, events.next()).await {
+            Ok(Some(_)) => sleep(PAUSE).await,
+            // The node has stopped.
+            Ok(None) => deadline = Instant::now(),
+            Err(_) => {}
         }
     }
 }

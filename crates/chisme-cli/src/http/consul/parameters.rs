@@ -9,9 +9,9 @@ use axum::response::{IntoResponse, Response};
 use chisme::form::parse_duration;
 use chisme::{ServiceStatus, Snapshot};
 
-use super::Discovery;
-use super::rows::tags;
-use crate::http::request_limits::problem;
+use super::tags::tags;
+use crate::http::errors::problem;
+use crate::http::handler_state::Shared;
 use crate::http::service_entries::{Entry, entries};
 
 /// How long a request waits for a change at most. Clients of Consul ask for minutes and accept an earlier answer, and the API
@@ -23,7 +23,7 @@ const MAX_FILTERS: usize = 32;
 
 /// What a client of Consul asks for, besides the path.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct ConsulQuery {
+pub(crate) struct ConsulQuery {
     /// The index of the answer that the client has.
     pub(super) known: Option<u64>,
     /// How long it waits for another answer.
@@ -130,10 +130,10 @@ fn parse_switch(text: &str) -> Result<bool, String> {
     }
 }
 
-impl FromRequestParts<Discovery> for ConsulQuery {
+impl FromRequestParts<Shared> for ConsulQuery {
     type Rejection = Response;
 
-    async fn from_request_parts(parts: &mut Parts, state: &Discovery) -> Result<Self, Response> {
+    async fn from_request_parts(parts: &mut Parts, state: &Shared) -> Result<Self, Response> {
         let Query(parameters) =
             Query::try_from_uri(&parts.uri).map_err(IntoResponse::into_response)?;
         Self::parse(parameters, &state.agent.cluster_name)

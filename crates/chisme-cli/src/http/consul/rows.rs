@@ -8,21 +8,13 @@
 //! | tag `key=value` of a service | the same metadata once more, because Traefik is configured by tags |
 //! | check: passing, or critical | status of a service: running, or any other |
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use axum::Json;
-use axum::extract::{Path, State};
-use axum::response::{IntoResponse, Response};
-use chisme::{Instance, Member, Service, ServiceStatus, Snapshot};
+use chisme::{Instance, Member, ServiceStatus};
 use serde::Serialize;
-use serde_json::{Value, json};
 
-use super::Discovery;
-use super::blocking_query::index_of;
-use super::parameters::ConsulQuery;
+use super::tags::{metadata, tags};
 use crate::agent::registry::FAILURE_KEY;
-use crate::http::json_list::list;
-use crate::http::service_entries::keys;
 
 /// A member.
 #[derive(Debug, Serialize)]
@@ -105,81 +97,9 @@ pub(super) struct CatalogRow {
     service_weights: Weights,
 }
 
-/// Answers with the name of the cluster, which Prometheus asks for first.
-pub(super) async fn agent(State(discovery): State<Discovery>) -> Json<Value> {
-    let agent = &discovery.agent;
-    Json(json!({
-        "Config": { "Datacenter": agent.cluster_name, "NodeName": agent.cluster.name().as_str() }
-    }))
-}
-
-/// Answers with the names of all services, and the tags that their instances have.
-pub(super) async fn services(State(discovery): State<Discovery>, query: ConsulQuery) -> Response {
-    let changed =
-        discovery.changed(&query, |snapshot| index_of(&tags_by_service(snapshot, &query)));
-    let (index, snapshot) = changed.await;
-    with_index(index, Json(tags_by_service(&snapshot, &query)))
-}
-
 /// A row of an answer, about one instance of a service.
 pub(super) trait Row: Serialize + 'static {
     fn new(instance: &Instance, cluster: &str) -> Self;
-}
-
-/// Answers with a row for each instance of a service, or of all services if the path names none.
-pub(super) async fn rows<R: Row>(
-    State(discovery): State<Discovery>,
-    name: Option<Path<String>>,
-    query: ConsulQuery,
-) -> Response {
-    let name = name.as_ref().map(|name| name.as_str());
-    let changed = discovery.changed(&query, |snapshot| index_of(&query.select(snapshot, name)));
-    let (index, snapshot) = changed.await;
-    let keys = keys(&query.select(&snapshot, name));
-    let cluster_name = discovery.agent.cluster_name.clone();
-    let rows = list(&discovery.agent.cluster, snapshot, keys, move |snapshot, key| {
-        Some(R::new(&key.instance(snapshot)?, &cluster_name))
-    });
-    with_index(index, rows)
-}
-
-/// Adds the headers that clients of Consul read.
-fn with_index(index: u64, answer: impl IntoResponse) -> Response {
-    let headers = [
-        ("x-consul-index", index.to_string()),
-        ("x-consul-knownleader", "true".to_owned()),
-        ("x-consul-lastcontact", "0".to_owned()),
-    ];
-    (headers, answer).into_response()
-}
-
-fn tags_by_service(snapshot: &Snapshot, query: &ConsulQuery) -> BTreeMap<String, BTreeSet<String>> {
-    let mut services: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-    for entry in query.select(snapshot, None) {
-        services.entry(entry.service.name.clone()).or_default().extend(tags(entry.service));
-    }
-    services
-}
-
-/// Returns the metadata of a service as tags: `key=value`, or only the key if the value is empty.
-pub(super) fn tags(service: &Service) -> Vec<String> {
-    let mut tags = Vec::new();
-    for (key, value) in metadata(service) {
-        tags.push(if value.is_empty() { key } else { format!("{key}={value}") });
-    }
-    tags
-}
-
-/// Returns the metadata of a service with its version, and without the reason of a failure, which its check has.
-fn metadata(service: &Service) -> BTreeMap<String, String> {
-    let mut metadata = service.metadata.clone();
-    if service.status != ServiceStatus::Running {
-        metadata.remove(FAILURE_KEY);
-    }
-    if !service.version.is_empty() {
-        metadata.entry("version".to_owned()).or_insert_with(|| service.version.clone());
-    }
-    metadata
 }
 
 /// Returns the address at which a member has its services, IPv4 first.

@@ -9,8 +9,8 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context, bail};
 use chisme::{Member, MemberState};
 
-use super::steps::names;
-use crate::api::wire::MemberKeysRow;
+use super::warnings::names;
+use crate::api::keys::MemberKeysRow;
 use crate::client::connection::{Client, ClientError};
 
 /// How long a member that has left is expected back. A graceful restart starts with a leave.

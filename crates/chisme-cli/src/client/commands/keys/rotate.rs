@@ -12,13 +12,14 @@ use chisme_terminal::{UsageError, complain, out};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::roster::{MISSING_ADVICE, Roster};
-use super::steps::{
-    NEED_COOKIE, PAUSE, Silent, expect_no_refusal, names, report_away, seal_until_saved, take_step,
-    warn_of_silent, warn_of_unsaved, without, wrong,
-};
-use crate::api::wire::{KeyStep, MemberKeysRow};
-use crate::client::connection::Client;
-use crate::config::cookie::sources::{self, CookieText};
+use super::steps::{PAUSE, Silent, expect_no_refusal, seal_until_saved, take_step, without};
+use super::warnings::{NEED_COOKIE, names, report_away, warn_of_silent, warn_of_unsaved};
+use crate::api::cookie_text::CookieText;
+use crate::api::keys::{KeyStep, MemberKeysRow};
+use crate::client::connection::{Client, LONGEST_WAIT};
+use crate::client::exit_status::wrong;
+use crate::config::cookie::generate::weakness;
+use crate::config::cookie::read::new_from;
 
 /// What to do about members that are missing after the others have switched to the new key.
 const LOCKED_OUT_ADVICE: &str = "the other members use the new cookie now, so a member that starts with the old one is locked out. Give each missing member the new cookie, from --cookie-file or from the cookie file of this agent, and restart it. Then run `chisme keys revoke --others`";
@@ -59,7 +60,7 @@ pub(crate) async fn rotate(
     warn_of_silent(&before);
 
     let added = client.add_key(cookie).await.map_err(wrong)?;
-    let timeout = timeout.min(crate::client::commands::LONGEST_WAIT);
+    let timeout = timeout.min(LONGEST_WAIT);
     let key = added.key;
     let mut rotation = Rotation { client, key, timeout, without_missing, roster };
     expect_no_refusal(&added.members, &rotation.key, KeyStep::Accept)?;
@@ -80,8 +81,8 @@ pub(crate) async fn rotate(
 
 /// Reads a new cookie, and warns if it is weak. The members get a key that is derived from it, so they cannot tell.
 fn read_cookie(file: &Path) -> Result<CookieText, UsageError> {
-    let (found, text) = sources::new_from(file)?;
-    if let Some(warning) = sources::weakness(&found) {
+    let (found, text) = new_from(file)?;
+    if let Some(warning) = weakness(&found) {
         complain(&format!("warning: {warning}"));
     }
     Ok(text)

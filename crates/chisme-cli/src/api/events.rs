@@ -1,0 +1,70 @@
+//! The events of an agent, as the API streams them and `--json` prints them.
+
+use serde::{Deserialize, Serialize};
+
+/// An event: a line of `agent --events json` and `chisme events --json`, and the data of a server-sent event.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct EventLine {
+    /// The Unix time in nanoseconds.
+    pub(crate) t: u64,
+    /// The name of the agent's node.
+    pub(crate) node: String,
+    /// What has happened.
+    pub(crate) event: EventKind,
+    /// The member that it is about. None if it is about something else.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) peer: Option<String>,
+    /// The number of members that are up after the event, including the agent.
+    pub(crate) n: usize,
+    /// The addresses of the member, or an explanation for the operator.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) detail: Option<String>,
+}
+
+/// What an [`EventLine`] reports. The names in JSON are in snake case.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum EventKind {
+    // Members
+    /// The node of the agent is ready.
+    Ready,
+    Up,
+    Suspect,
+    Busy,
+    Recovered,
+    Down,
+    Left,
+    /// The addresses, tags or services of a member have changed.
+    Updated,
+
+    // The node of the agent
+    /// The present view. A client starts with it if it knows no earlier event.
+    Snapshot,
+    CutOff,
+    Reconnected,
+    NameConflict,
+    Refused,
+    Unreached,
+    Rejected,
+    /// Events were lost, because the agent was too slow.
+    Lagged,
+    Stopped,
+
+    /// An agent of a later version may have others.
+    #[serde(untagged)]
+    Other(String),
+}
+
+impl std::fmt::Display for EventKind {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        // The same name as in JSON.
+        self.serialize(f)
+    }
+}
+
+/// The query of `GET /v1/events`.
+#[derive(Clone, Debug, Deserialize)]
+pub(crate) struct EventsStart {
+    /// Start with up to so many past events, and not with the present view.
+    pub(crate) past: Option<usize>,
+}

@@ -1,0 +1,194 @@
+//! The definition of a health check, as flags, the configuration file and the API write it. `agent/checks` runs it.
+
+use std::fmt;
+use std::num::NonZeroU16;
+use std::str::FromStr;
+use std::time::Duration;
+
+use hyper::Uri;
+use serde::{Deserialize, Serialize};
+
+/// The maximum length of a check in bytes. The agent saves all checks whenever a service changes.
+const MAX_CHECK_BYTES: usize = 2048;
+
+/// The maximum length of the name of a gRPC service. A longer one would need two bytes for its length.
+const MAX_SERVICE: usize = 127;
+
+/// A way to test whether a service works.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub(crate) enum Check {
+    /// A GET request has an answer with a status from 200 to 399.
+    Http(Uri),
+    /// A TCP connection to `HOST:PORT` opens.
+    Tcp(String),
+    /// The health protocol of gRPC says SERVING.
+    Grpc {
+        /// `HOST:PORT`.
+        server: String,
+        /// The service to ask for. If it is empty, the whole server is meant.
+        service: String,
+    },
+    /// A shell command ends with status 0.
+    Command(String),
+}
+
+/// A check and its rhythm.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct CheckPlan {
+    /// `http://...`, `tcp://HOST:PORT`, `grpc://HOST:PORT[/SERVICE]` or `exec:COMMAND`.
+    pub(crate) target: Check,
+    /// The longest time from a successful check to the end of the next one. So a failure is noticed within it, even if
+    /// the service hangs.
+    #[serde(default = "two_seconds", with = "crate::api::duration")]
+    pub(crate) interval: Duration,
+    /// A check that takes longer has failed. At most half the interval is used.
+    #[serde(default = "one_second", with = "crate::api::duration")]
+    pub(crate) timeout: Duration,
+    /// How many checks in a row must succeed until the service runs.
+    #[serde(default = "one_check")]
+    pub(crate) rise: NonZeroU16,
+    /// How many checks in a row must fail until the service is taken out.
+    #[serde(default = "one_check")]
+    pub(crate) fall: NonZeroU16,
+}
+
+const fn two_seconds() -> Duration {
+    Duration::from_secs(2)
+}
+
+const fn one_second() -> Duration {
+    Duration::from_secs(1)
+}
+
+const fn one_check() -> NonZeroU16 {
+    NonZeroU16::MIN
+}
+
+impl From<Check> for CheckPlan {
+    fn from(target: Check) -> Self {
+        Self {
+            target,
+            interval: two_seconds(),
+            timeout: one_second(),
+            rise: one_check(),
+            fall: one_check(),
+        }
+    }
+}
+
+/// The text is not a check that this program can do.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(crate) enum ParseCheckError {
+    #[error(
+        "{0:?} is not a check: expected http://HOST:PORT/PATH, tcp://HOST:PORT, grpc://HOST:PORT[/SERVICE] or exec:COMMAND"
+    )]
+    Unknown(String),
+    #[error(
+        "the check has {0} bytes, and at most {MAX_CHECK_BYTES} are allowed: put a long command into a script"
+    )]
+    TooLong(usize),
+    #[error("this program was built without checks of gRPC: build it with `--features grpc`")]
+    WithoutGrpc,
+}
+
+impl FromStr for Check {
+    type Err = ParseCheckError;
+
+    fn from_str(text: &str) -> Result<Self, ParseCheckError> {
+        if text.len() > MAX_CHECK_BYTES {
+            return Err(ParseCheckError::TooLong(text.len()));
+        }
+        let unknown = ParseCheckError::Unknown(text.to_owned());
+        let Some((kind, rest)) = text.split_once(':') else { return Err(unknown) };
+        if kind == "exec" && !rest.trim().is_empty() {
+            return Ok(Self::Command(rest.to_owned()));
+        }
+        // `http:` alone would be the name of a host.
+        let Some(rest) = rest.strip_prefix("//") else { return Err(unknown) };
+        match kind {
+            "http" => match text.parse::<Uri>() {
+                Ok(uri) if uri.host().is_some() => Ok(Self::Http(uri)),
+                _ => Err(unknown),
+            },
+            "tcp" if has_port(rest) => Ok(Self::Tcp(rest.to_owned())),
+            "grpc" => {
+                let (server, service) = rest.split_once('/').unwrap_or((rest, ""));
+                if !has_port(server) || service.len() > MAX_SERVICE {
+                    return Err(unknown);
+                }
+                if !cfg!(feature = "grpc") {
+                    return Err(ParseCheckError::WithoutGrpc);
+                }
+                Ok(Self::Grpc { server: server.to_owned(), service: service.to_owned() })
+            }
+            _ => Err(unknown),
+        }
+    }
+}
+
+/// Returns whether a text looks like `HOST:PORT`.
+fn has_port(server: &str) -> bool {
+    match server.rsplit_once(':') {
+        Some((host, port)) => !host.is_empty() && port.parse::<NonZeroU16>().is_ok(),
+        None => false,
+    }
+}
+
+impl fmt::Display for Check {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Http(uri) => write!(f, "{uri}"),
+            Self::Tcp(server) => write!(f, "tcp://{server}"),
+            Self::Grpc { server, service } if service.is_empty() => write!(f, "grpc://{server}"),
+            Self::Grpc { server, service } => write!(f, "grpc://{server}/{service}"),
+            Self::Command(command) => write!(f, "exec:{command}"),
+        }
+    }
+}
+
+impl TryFrom<String> for Check {
+    type Error = ParseCheckError;
+
+    fn try_from(text: String) -> Result<Self, ParseCheckError> {
+        text.parse()
+    }
+}
+
+impl From<Check> for String {
+    fn from(check: Check) -> Self {
+        check.to_string()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn checks_survive_text() {
+        for text in [
+            "http://127.0.0.1:9002/healthz",
+            "tcp://[::1]:80",
+            "grpc://localhost:9002",
+            "grpc://localhost:9002/billing.v1.Billing",
+            "exec:test -e /run/ready",
+        ] {
+            assert_eq!(text.parse::<Check>().expect(text).to_string(), text);
+        }
+        for text in
+            ["", "https://a/", "http:", "tcp://a", "tcp://a:0", "tcp:a:1", "grpc://:1", "exec: "]
+        {
+            assert!(text.parse::<Check>().is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn long_check_is_rejected() {
+        let longest = format!("exec:{}", "x".repeat(MAX_CHECK_BYTES - 5));
+        assert!(longest.parse::<Check>().is_ok());
+        let error = format!("{longest}x").parse::<Check>().expect_err("too long").to_string();
+        assert!(error.contains("at most 2048"), "{error}");
+    }
+}

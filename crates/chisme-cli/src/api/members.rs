@@ -1,0 +1,90 @@
+//! The requests about other nodes: connect, ping, forget and block.
+
+use std::net::SocketAddr;
+
+use chisme::proto::{ContactReport, ContactResult};
+use serde::{Deserialize, Serialize};
+
+/// A peer to connect to.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ConnectRequest {
+    /// The peer, in the format of a seed.
+    pub(crate) peer: String,
+}
+
+/// The result of a connect.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ConnectAnswer {
+    /// Whether a peer was joined or already was a member.
+    pub(crate) connected: bool,
+    /// The result for each address.
+    pub(crate) contacts: Vec<ContactRow>,
+    /// Why there was no address to try.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) error: Option<String>,
+}
+
+/// The result for one address.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ContactRow {
+    /// The address.
+    pub(crate) addr: SocketAddr,
+    /// `joined`, `already_known`, `ourselves`, `somebody_else`, `refused` or `no_answer`.
+    pub(crate) result: String,
+    /// The result as text for the user.
+    pub(crate) detail: String,
+}
+
+/// A member to ping.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct PingRequest {
+    /// `name@host`.
+    pub(crate) name: String,
+}
+
+/// A member that is down and will not return.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ForgetRequest {
+    /// `name@host`.
+    pub(crate) name: String,
+}
+
+/// The round-trip time, or the reason why there is none.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PingAnswer {
+    /// The round-trip time in nanoseconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) rtt_ns: Option<u64>,
+    /// Why the ping failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) error: Option<String>,
+}
+
+/// Addresses to block. Replaces the previous list.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct BlockRequest {
+    /// The addresses. An empty list ends the block.
+    pub(crate) addrs: Vec<SocketAddr>,
+}
+
+impl ContactRow {
+    /// Returns the row for `report`.
+    pub(crate) fn of(report: &ContactReport) -> Self {
+        let result = match &report.result {
+            ContactResult::Joined(_) => "joined",
+            ContactResult::AlreadyKnown(_) => "already_known",
+            ContactResult::Ourselves => "ourselves",
+            ContactResult::SomebodyElse(_) => "somebody_else",
+            ContactResult::Refused(_) => "refused",
+            ContactResult::NoAnswer => "no_answer",
+            ContactResult::NotAllowed => "not_allowed",
+            _ => "unknown",
+        };
+        let detail = report.result.to_string();
+        Self { addr: report.addr, result: result.to_owned(), detail }
+    }
+}

@@ -1,0 +1,10 @@
+//! The body of an error response.
+
+use serde::{Deserialize, Serialize};
+
+/// The answer to a request that failed.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Problem {
+    /// The reason, as text for the user.
+    pub(crate) error: String,
+}

@@ -1,0 +1,95 @@
+//! The requests that change services and tags.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use chisme::{Service, ServiceStatus};
+use serde::{Deserialize, Serialize};
+
+use super::as_text;
+use super::health_check::CheckPlan;
+
+/// A service to register: the body of `PUT /v1/services/{name}`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Offer {
+    /// Its port.
+    pub(crate) port: u16,
+    /// Its version. Free text.
+    #[serde(default)]
+    pub(crate) version: String,
+    /// `starting`, `running`, `draining` or `paused`.
+    #[serde(default = "running", with = "as_text")]
+    pub(crate) status: ServiceStatus,
+    /// Its weight in weighted selection.
+    #[serde(default = "one")]
+    pub(crate) weight: u16,
+    /// Free text by key.
+    #[serde(default)]
+    pub(crate) metadata: BTreeMap<String, String>,
+    /// The agent deregisters the service if this time passes without another such request.
+    #[serde(
+        default,
+        with = "crate::api::duration::optional",
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub(crate) ttl: Option<Duration>,
+    /// How the agent finds out whether the service works.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) check: Option<CheckPlan>,
+}
+
+pub(crate) const fn running() -> ServiceStatus {
+    ServiceStatus::Running
+}
+
+pub(crate) const fn one() -> u16 {
+    1
+}
+
+impl Offer {
+    /// Returns the offer of a service that has neither a lease nor a check.
+    pub(crate) fn of(service: &Service) -> Self {
+        Self {
+            port: service.port,
+            version: service.version.clone(),
+            status: service.status,
+            weight: service.weight,
+            metadata: service.metadata.clone(),
+            ttl: None,
+            check: None,
+        }
+    }
+
+    /// Returns the service that it describes.
+    pub(crate) fn service(&self, name: &str) -> Service {
+        let mut service = Service::new(name, self.port)
+            .version(&self.version)
+            .status(self.status)
+            .weight(self.weight);
+        service.metadata.clone_from(&self.metadata);
+        service
+    }
+}
+
+/// The query of changes of `/v1/services/{name}`.
+#[derive(Clone, Debug, Deserialize)]
+pub(crate) struct Owner {
+    /// Tells apart programs that keep the same service registered.
+    pub(crate) owner: Option<String>,
+}
+
+/// The body of `PATCH /v1/services/{name}`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct StatusChange {
+    /// The new status.
+    #[serde(with = "as_text")]
+    pub(crate) status: ServiceStatus,
+    /// Whether the service has its former status again when the agent has restarted.
+    #[serde(default)]
+    pub(crate) until_restart: bool,
+}
+
+/// The body of `PATCH /v1/tags`: new values, or `null` for tags to remove.
+pub(crate) type TagChanges = BTreeMap<String, Option<String>>;

@@ -1,0 +1,170 @@
+//! The status report and the readiness of an agent.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use chisme::seed::{SeedError, SeedOutcome, SeedStatus};
+use chisme::{Health, KeyUse};
+use serde::{Deserialize, Serialize};
+
+use super::events::EventKind;
+use super::time::rfc3339;
+
+/// Whether the agent is ready: the answer of `/ready`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Readiness {
+    /// Whether it is ready.
+    pub(crate) ready: bool,
+    /// The reason, as text for the user.
+    pub(crate) reason: String,
+}
+
+/// The status of the agent.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct StatusReport {
+    /// Its name.
+    pub(crate) name: String,
+    /// The name of its cluster.
+    pub(crate) cluster: String,
+    /// Its process id.
+    pub(crate) pid: u32,
+    /// Its session.
+    pub(crate) session: String,
+    /// Its version.
+    pub(crate) version: String,
+    /// Seconds since its start.
+    pub(crate) uptime_s: u64,
+    /// The addresses that it is bound to.
+    pub(crate) bound: Vec<SocketAddr>,
+    /// The addresses that it advertises.
+    pub(crate) advertised: Vec<SocketAddr>,
+    /// The origin of its cookie, never the cookie itself.
+    pub(crate) cookie: String,
+    /// Its `--encrypt` setting: `false`, `true` or `required`.
+    pub(crate) encrypt: String,
+    /// The keys that open datagrams, the one that seals first.
+    pub(crate) keys: Vec<KeyRow>,
+    /// How well the agent is connected.
+    pub(crate) health: Health,
+    /// The number of members that are up, including the agent.
+    pub(crate) up: usize,
+    /// The number of members that are down.
+    pub(crate) down: usize,
+    /// The number of members that have left.
+    pub(crate) left: usize,
+    /// The origin of the seed setting.
+    pub(crate) seeds_from: String,
+    /// The status of each seed.
+    pub(crate) seeds: Vec<SeedRow>,
+    /// The number of seed addresses that belong to other nodes, if the agent has no members and no
+    /// seed answers. Otherwise 0.
+    pub(crate) unanswered: usize,
+    /// The number of dropped datagrams by reason, without reasons that have none.
+    pub(crate) rejections: BTreeMap<String, u64>,
+    /// The present problems, as text for the operator.
+    #[serde(default)]
+    pub(crate) problems: Vec<String>,
+    /// The notices for the operator, oldest first.
+    pub(crate) notices: Vec<Notice>,
+    /// All counters.
+    pub(crate) counters: BTreeMap<String, u64>,
+}
+
+/// A key that opens datagrams.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct KeyRow {
+    /// Its id: 8 hexadecimal digits.
+    pub(crate) key: String,
+    /// The origin of its cookie, never the cookie itself.
+    pub(crate) cookie: String,
+    /// Whether the agent seals with it.
+    pub(crate) seals: bool,
+    /// Whether the agent also encrypts the datagrams that it seals with it.
+    pub(crate) encrypts: bool,
+    /// When it last opened a datagram: RFC 3339, UTC.
+    pub(crate) last_used: Option<String>,
+}
+
+/// The status of a seed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SeedRow {
+    /// The seed as the user wrote it.
+    pub(crate) source: String,
+    /// `not_asked`, `found`, `no_such_name`, `no_data`, `server_failure`, `timeout`, `failed` or
+    /// `unknown`.
+    pub(crate) last: String,
+    /// The result as text for the user.
+    pub(crate) detail: String,
+    /// When the last look-up ended: RFC 3339, UTC.
+    pub(crate) at: Option<String>,
+    /// The addresses in use, from the last successful look-up.
+    pub(crate) contacts: Vec<SocketAddr>,
+    /// When another node last answered at one of these addresses: RFC 3339, UTC.
+    pub(crate) answered: Option<String>,
+}
+
+/// A notice for the operator.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Notice {
+    /// When it last happened: RFC 3339, UTC.
+    pub(crate) at: String,
+    /// Its event: `refused`, `name_conflict`, `unreached`, `rejected`, `cut_off` or `reconnected`.
+    pub(crate) kind: EventKind,
+    /// The text for the operator.
+    pub(crate) text: String,
+    /// How often it happened.
+    pub(crate) count: u64,
+}
+
+impl KeyRow {
+    /// Returns the row for `key`. `origin` is the origin of its cookie.
+    pub(crate) fn of(key: &KeyUse, origin: &str) -> Self {
+        let last_used = key.last_used.map(rfc3339);
+        Self {
+            key: key.id.to_string(),
+            cookie: origin.to_owned(),
+            seals: key.seals,
+            encrypts: key.encrypts,
+            last_used,
+        }
+    }
+}
+
+impl SeedRow {
+    /// Returns the row for `status`.
+    pub(crate) fn of(status: &SeedStatus) -> Self {
+        let (last, detail) = match &status.last {
+            SeedOutcome::NotAsked => ("not_asked", "not asked yet".to_owned()),
+            SeedOutcome::Found(1) => ("found", "1 address".to_owned()),
+            SeedOutcome::Found(n) => ("found", format!("{n} addresses")),
+            SeedOutcome::Failed(error) => (seed_error_word(error), error.to_string()),
+            other => ("unknown", format!("{other:?}")),
+        };
+        Self {
+            source: status.source.clone(),
+            last: last.to_owned(),
+            detail,
+            at: status.at.map(rfc3339),
+            contacts: status.contacts.clone(),
+            answered: status.answered.map(rfc3339),
+        }
+    }
+}
+
+const fn seed_error_word(error: &SeedError) -> &'static str {
+    match error {
+        SeedError::NoSuchName => "no_such_name",
+        SeedError::NoData => "no_data",
+        SeedError::ServerFailure(_) => "server_failure",
+        SeedError::Timeout => "timeout",
+        SeedError::NotAllowed(_) => "not_allowed",
+        _ => "failed",
+    }
+}
+
+/// The hint for a node that may have another cookie or cluster name.
+pub(crate) const WRONG_KEY_HINT: &str = "different cookie or cluster name?";
+
+/// The hint for plain datagrams that arrive at a node with `--encrypt required`.
+pub(crate) const UNENCRYPTED_HINT: &str =
+    "this agent has --encrypt required: set --encrypt true or required on the sender";

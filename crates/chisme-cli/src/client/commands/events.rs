@@ -1,0 +1,67 @@
+//! `chisme events`: prints the events of the cluster as they happen.
+
+use std::process::ExitCode;
+use std::time::{Duration, UNIX_EPOCH};
+
+use anyhow::bail;
+use chisme_terminal::{out, stdout_has_colours};
+
+use crate::api::events::EventLine;
+use crate::client::closed_pipe::reader_gone;
+use crate::client::colours;
+use crate::client::connection::Client;
+use crate::client::exit_status::STOPPED;
+
+/// `chisme events`
+pub(crate) async fn events(agent: &Client, json: bool) -> anyhow::Result<ExitCode> {
+    let mut events = agent.events().await?;
+    let follow = async {
+        while let Some(event) = events.next().await? {
+            let line = if json {
+                serde_json::to_string(&event)?
+            } else {
+                event_text(&event, stdout_has_colours())
+            };
+            out(&format!("{line}\n"))?;
+        }
+        bail!(STOPPED)
+    };
+    tokio::select! {
+        ended = follow => ended,
+        () = reader_gone() => Ok(ExitCode::SUCCESS),
+    }
+}
+
+/// Returns an event as a line for people.
+fn event_text(event: &EventLine, has_colours: bool) -> String {
+    let at = humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_nanos(event.t));
+    let mut line = format!("{at} {}", colours::event(&event.event, has_colours));
+    for part in [&event.peer, &event.detail].into_iter().flatten() {
+        line.push(' ');
+        line.push_str(part);
+    }
+    format!("{line} ({} up)", event.n)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::events::EventKind;
+
+    #[test]
+    fn event_is_one_line() {
+        let event = EventLine {
+            t: 1_764_000_000_123_456_789,
+            node: "n1@a".to_owned(),
+            event: EventKind::Up,
+            peer: Some("n2@b".to_owned()),
+            n: 2,
+            detail: Some("10.0.0.7:4747".to_owned()),
+        };
+        assert_eq!(
+            event_text(&event, false),
+            "2025-11-24T16:00:00.123Z up n2@b 10.0.0.7:4747 (2 up)"
+        );
+        assert!(event_text(&event, true).contains("\x1b[32mup\x1b[0m"));
+    }
+}

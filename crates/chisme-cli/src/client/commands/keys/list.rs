@@ -1,0 +1,79 @@
+//! `chisme keys`: lists the keys of the cluster by their ids.
+
+use std::collections::BTreeMap;
+use std::process::ExitCode;
+
+use chisme_terminal::out;
+use serde::Serialize;
+
+use super::steps::{Silent, without};
+use super::warnings::{names, warn_of_silent};
+use crate::api::keys::KeyStep;
+use crate::api::status::KeyRow;
+use crate::client::connection::Client;
+
+/// A key, and the members that have it.
+#[derive(Debug, Default, Serialize)]
+struct Line {
+    /// Its id: 8 hexadecimal digits.
+    key: String,
+    /// The number of members that seal with it.
+    seals: usize,
+    /// The number of members that accept it.
+    accepts: usize,
+    /// The members that answered and do not accept it.
+    missing: Vec<String>,
+    /// The status of the key in the agent that was asked.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    here: Option<KeyRow>,
+}
+
+/// `chisme keys`
+pub(crate) async fn list(client: &Client, json: bool) -> anyhow::Result<ExitCode> {
+    let members = client.keys().await?;
+    let mut lines = BTreeMap::<&String, Line>::new();
+    for keys in members.iter().filter_map(|row| row.keys.as_ref()) {
+        for key in keys {
+            let line = lines.entry(key).or_default();
+            line.key.clone_from(key);
+            line.accepts += 1;
+        }
+        if let Some(first) = keys.first() {
+            lines.entry(first).or_default().seals += 1;
+        }
+    }
+    for line in lines.values_mut() {
+        line.missing = without(&members, KeyStep::Accept, &line.key, Silent::Skipped);
+    }
+    for row in client.status().await?.keys {
+        if let Some(line) = lines.get_mut(&row.key) {
+            line.here = Some(row);
+        }
+    }
+    let mut lines: Vec<Line> = lines.into_values().collect();
+    lines.sort_by_key(|line| std::cmp::Reverse(line.seals));
+    if json {
+        out(&format!("{}\n", serde_json::to_string(&lines)?))?;
+    } else {
+        for line in &lines {
+            out(&for_people(line, members.len()))?;
+        }
+    }
+    warn_of_silent(&members);
+    Ok(ExitCode::SUCCESS)
+}
+
+fn for_people(line: &Line, members: usize) -> String {
+    let Line { key, seals, accepts, missing, here } = line;
+    let mut text = format!("{key}  {seals} of {members} members seal with it, {accepts} accept it");
+    if let Some(KeyRow { cookie, last_used, .. }) = here {
+        text += &match last_used {
+            Some(at) => format!(" ({cookie}; last used at {at})"),
+            None => format!(" ({cookie}; not used yet)"),
+        };
+    }
+    if !missing.is_empty() {
+        text += &format!("; missing at {}", names(missing));
+    }
+    text + "\n"
+}

@@ -1,0 +1,54 @@
+//! Tells the operator which members a key change has missed.
+
+use chisme_terminal::{complain, out};
+
+use crate::api::keys::MemberKeysRow;
+use crate::client::connection::Client;
+
+/// The maximum number of names in one message.
+const MAX_NAMES: usize = 10;
+
+/// The end of the message about members that are away when the others reject the old key.
+pub(super) const NEED_COOKIE: &str = "need the new cookie to come back";
+
+/// Names the members that have the new cookie only in memory. The others refuse them after a restart.
+pub(super) fn warn_of_unsaved(unsaved: &[String]) {
+    if !unsaved.is_empty() {
+        complain(&format!(
+            "these members cannot save the new cookie, and need it before they start again: {}",
+            names(unsaved)
+        ));
+    }
+}
+
+/// Names the members that are down or have left, and says what follows for them.
+pub(super) async fn report_away(client: &Client, but: &str) -> anyhow::Result<()> {
+    let mut away = Vec::new();
+    for member in client.members().await? {
+        if !member.state.is_up() {
+            away.push(member.name.to_string());
+        }
+    }
+    if !away.is_empty() {
+        out(&format!("these members are down or have left, and {but}: {}\n", names(&away)))?;
+    }
+    Ok(())
+}
+
+pub(super) fn warn_of_silent(members: &[MemberKeysRow]) {
+    let mut silent = Vec::new();
+    for row in members {
+        if row.keys.is_none() {
+            silent.push(row.name.clone());
+        }
+    }
+    if !silent.is_empty() {
+        complain(&format!("{} members did not answer: {}", silent.len(), names(&silent)));
+    }
+}
+
+pub(super) fn names(names: &[String]) -> String {
+    let more = names.len().saturating_sub(MAX_NAMES);
+    let shown = names[..names.len() - more].join(" ");
+    if more == 0 { shown } else { format!("{shown} and {more} more") }
+}

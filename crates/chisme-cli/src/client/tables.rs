@@ -1,0 +1,126 @@
+//! The tables of members and services, for `members`, `services`, `instances` and `watch`.
+
+use std::time::{Duration, SystemTime};
+
+use chisme::{Instance, Member, MemberState};
+use chisme_terminal::Table;
+
+use super::colours;
+
+/// Returns the table with one line per member.
+pub(super) fn member_table(members: &[Member], now: SystemTime, has_colours: bool) -> String {
+    let titles = ["NAME", "ADDRESS", "STATE", "SINCE", "FAMILY", "RTT"];
+    let mut table = Table::new(has_colours, &titles);
+    for member in members {
+        let name = if member.is_local {
+            format!("{} (this node)", member.name)
+        } else {
+            member.name.to_string()
+        };
+        let addrs: Vec<String> = member.endpoints.iter().map(|addr| addr.to_string()).collect();
+        let rtt = match member.rtt() {
+            Some(rtt) => milliseconds(rtt),
+            None => String::new(),
+        };
+        table.add_row([
+            name.into(),
+            or_dash(addrs.join(" ")).into(),
+            colours::member_state(member),
+            age(now.duration_since(member.since).unwrap_or_default()).into(),
+            member.family().into(),
+            or_dash(rtt).into(),
+        ]);
+    }
+    table.render()
+}
+
+/// Returns a dash for an empty cell, so that other programs can split a row at its spaces.
+pub(super) fn or_dash(text: String) -> String {
+    if text.is_empty() { "-".to_owned() } else { text }
+}
+
+/// Formats a round-trip time in milliseconds.
+fn milliseconds(rtt: Duration) -> String {
+    let micros = rtt.as_micros();
+    format!("{}.{:03} ms", micros / 1_000, micros % 1_000)
+}
+
+/// Formats an age by its two largest units.
+pub(super) fn age(age: Duration) -> String {
+    let text = humantime::format_duration(Duration::from_secs(age.as_secs())).to_string();
+    text.split(' ').take(2).collect::<Vec<_>>().join(" ")
+}
+
+/// Returns the table with one line per instance.
+pub(super) fn service_table(instances: &[Instance], has_colours: bool) -> String {
+    let titles = ["SERVICE", "NODE", "ADDRESS", "STATUS", "VERSION", "WEIGHT", "METADATA"];
+    let mut table = Table::new(has_colours, &titles);
+    for instance in instances {
+        let Instance { member, service } = instance;
+        let mut node = member.name.to_string();
+        if member.is_local {
+            node += " (this node)";
+        } else if member.is_busy {
+            node += " (suspected, busy)";
+        } else if member.state == MemberState::Suspect {
+            node += " (suspected)";
+        }
+        let addrs: Vec<String> = instance.addrs().map(|addr| addr.to_string()).collect();
+        let mut metadata = Vec::new();
+        for (key, value) in &service.metadata {
+            metadata.push(format!("{key}={value}"));
+        }
+        table.add_row([
+            service.name.clone().into(),
+            node.into(),
+            or_dash(addrs.join(" ")).into(),
+            colours::state(service.status.as_str()),
+            or_dash(service.version.clone()).into(),
+            service.weight.to_string().into(),
+            or_dash(metadata.join(" ")).into(),
+        ]);
+    }
+    table.render()
+}
+
+#[cfg(test)]
+mod tests {
+    use chisme::{Endpoints, Service};
+
+    use super::*;
+
+    #[test]
+    fn table_has_line_per_member() {
+        let json = r#"{"name":"n2@a","state":"down","addrs":["10.0.0.7:4747"],"family":"ipv4",
+            "since":"2026-11-23T15:00:00Z","session":"1","local":false,"rtt_us":1250}"#;
+        let down: Member = serde_json::from_str(json).expect("valid");
+        let mut local = down.clone();
+        local.name = "n1@a".parse().expect("valid");
+        local.is_local = true;
+        let mut busy = Member::started("n3@a", 1);
+        busy.state = MemberState::Suspect;
+        busy.is_busy = true;
+        busy.endpoints = Endpoints::default();
+        let now = humantime::parse_rfc3339("2026-11-23T16:02:03Z").expect("valid");
+        let members = [local, down, busy];
+        let text = member_table(&members, now, false);
+        let lines: Vec<&str> = text.lines().collect();
+        assert_eq!(lines.len(), 4, "{text}");
+        assert!(lines[1].starts_with("n1@a (this node)") && lines[1].contains("1h 2m"), "{text}");
+        assert!(lines[2].contains("10.0.0.7:4747") && lines[2].contains("down"), "{text}");
+        assert!(lines[2].ends_with("1.250 ms") && lines[3].ends_with('-'), "{text}");
+        assert!(lines[3].contains("  suspect, busy  "), "{text}");
+        assert!(!text.contains('\x1b') && member_table(&members, now, true).contains('\x1b'));
+    }
+    #[test]
+    fn table_marks_suspected_members() {
+        let mut member = Member::started("n1@a", 1);
+        member.state = MemberState::Suspect;
+        let mut instance = Instance { member, service: Service::new("billing", 80) };
+        let shown = service_table(std::slice::from_ref(&instance), false);
+        assert!(shown.contains("n1@a (suspected)  "), "{shown}");
+        instance.member.is_busy = true;
+        let shown = service_table(&[instance], false);
+        assert!(shown.contains("n1@a (suspected, busy)  "), "{shown}");
+    }
+}

@@ -1,0 +1,100 @@
+//! Reads and validates a cookie from a file or from standard input.
+
+use std::fs::OpenOptions;
+use std::io::Read;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+
+use chisme::Cookie;
+use chisme_terminal::{UsageError, system};
+use rustix::fs::OFlags;
+
+use super::permissions::check_private;
+use crate::api::cookie_text::CookieText;
+
+/// The maximum size of a cookie file in bytes: the longest cookie and a line ending.
+const MAX_COOKIE_FILE_BYTES: u64 = 1024 + 2;
+
+/// A cookie and its origin.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Found {
+    /// The cookie.
+    pub(crate) cookie: Cookie,
+    /// The origin for messages: "--cookie" or "cookie file ~/.chisme.cookie".
+    pub(crate) origin: String,
+}
+
+/// Reads a cookie file.
+pub(crate) fn from_file(path: &Path) -> Result<Found, UsageError> {
+    let name = name_of(path);
+    checked(&read_file(&name, path)?.0, name)
+}
+
+/// Returns how messages name a cookie file. A name without a file may be the cookie itself, given to the wrong flag, and
+/// must not get into a log.
+pub(super) fn name_of(path: &Path) -> String {
+    if path.exists() || is_in_folder(path) {
+        return format!("cookie file {}", path.display());
+    }
+    "cookie file (its name is not shown, because it may be a cookie)".to_owned()
+}
+
+/// Returns whether a path names a folder that may exist: `/etc/x` and `folder/x`, but not `/x` or `x`.
+fn is_in_folder(path: &Path) -> bool {
+    let Some(folder) = path.parent() else { return false };
+    if folder.parent().is_none() {
+        return false;
+    }
+    path.is_absolute() || folder.exists()
+}
+
+/// Reads a new cookie from a file, or from the standard input if the path is `-`. Returns its text, too, which other agents
+/// get.
+pub(crate) fn new_from(path: &Path) -> Result<(Found, CookieText), UsageError> {
+    if path != Path::new("-") {
+        let name = name_of(path);
+        let text = read_file(&name, path)?;
+        return Ok((checked(&text.0, name)?, text));
+    }
+    let name = "cookie on the standard input".to_owned();
+    let text = read_text(&name, std::io::stdin())?;
+    Ok((checked(&text.0, name)?, text))
+}
+
+/// Reads the text of a cookie file. Errors start with `what`.
+pub(super) fn read_file(what: &str, path: &Path) -> Result<CookieText, UsageError> {
+    // Opening a named pipe would block. With this flag it opens at once and is rejected below.
+    let no_wait = OFlags::NONBLOCK.bits().cast_signed();
+    let file = OpenOptions::new().read(true).custom_flags(no_wait).open(path);
+    let file = file.map_err(|error| UsageError::new(format!("{what}: {}", system(&error))))?;
+    // Check the opened file, not the path, which may lead to another file by now.
+    let metadata =
+        file.metadata().map_err(|error| UsageError::new(format!("{what}: {}", system(&error))))?;
+    if !metadata.is_file() {
+        return Err(UsageError::new(format!("{what} is not a file")));
+    }
+    check_private(what, path, &metadata)?;
+    read_text(what, file)
+}
+
+/// Reads the text of a cookie up to the limit. Errors start with `what`.
+pub(super) fn read_text(what: &str, source: impl Read) -> Result<CookieText, UsageError> {
+    let mut text = CookieText(String::with_capacity(2 * MAX_COOKIE_FILE_BYTES as usize));
+    let read = source.take(MAX_COOKIE_FILE_BYTES + 1).read_to_string(&mut text.0);
+    read.map_err(|error| match error.kind() {
+        std::io::ErrorKind::InvalidData => UsageError::new(format!("{what} is not text (UTF-8)")),
+        _ => UsageError::new(format!("{what}: {}", system(&error))),
+    })?;
+    // Some editors start a file with a byte-order mark. White space at the end of a cookie does not count.
+    if text.0.starts_with('\u{feff}') {
+        text.0.drain(..'\u{feff}'.len_utf8());
+    }
+    Ok(text)
+}
+
+pub(super) fn checked(text: &str, origin: String) -> Result<Found, UsageError> {
+    match Cookie::new(text) {
+        Ok(cookie) => Ok(Found { cookie, origin }),
+        Err(problem) => Err(UsageError::new(format!("{origin}: {problem}"))),
+    }
+}

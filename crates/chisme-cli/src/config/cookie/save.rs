@@ -1,0 +1,107 @@
+//! Saves a rotated cookie: replaces the cookie file atomically, unless another cluster uses that file.
+
+use std::fs::{File, OpenOptions};
+use std::io::Write;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
+use std::path::{Path, PathBuf};
+
+use chisme::{ClusterName, Cookie};
+use chisme_terminal::system;
+
+use super::sources::CookieSources;
+use crate::config::flags::AgentArgs;
+use crate::process::home_dir::tilde;
+use crate::runtime_dir::directory::RuntimeDir;
+
+/// Replaces a cookie file at once, so that a reader finds the old cookie or the new one.
+fn replace(path: &Path, cookie: &Cookie) -> std::io::Result<()> {
+    let mut name = path.file_name().unwrap_or_default().to_owned();
+    name.push(format!(".{}", std::process::id()));
+    let new = path.with_file_name(name);
+    // A process with this id may have died here. Nobody else may have made the file.
+    _ = std::fs::remove_file(&new);
+    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&new)?;
+    let written = write_new(path, &mut file, cookie).and_then(|()| std::fs::rename(&new, path));
+    if written.is_err() {
+        _ = std::fs::remove_file(&new);
+    }
+    written
+}
+
+/// Writes the file that will replace the one at `path`.
+fn write_new(path: &Path, file: &mut File, cookie: &Cookie) -> std::io::Result<()> {
+    keep_owner(path, file)?;
+    file.write_all(cookie.expose_secret())?;
+    file.write_all(b"\n")?;
+    file.sync_all()
+}
+
+/// Gives a new file the owner and the mode of the one that it replaces, if this process may do that.
+fn keep_owner(old: &Path, new: &File) -> std::io::Result<()> {
+    let old = std::fs::metadata(old)?;
+    let own = new.metadata()?;
+    let has_same_owner = old.uid() == own.uid() && old.gid() == own.gid();
+    if !has_same_owner && fchown(new, Some(old.uid()), Some(old.gid())).is_err() {
+        // With the mode of the old file, other users could perhaps read this one.
+        return Ok(());
+    }
+    new.set_permissions(old.permissions())
+}
+
+/// The file for a new cookie.
+#[derive(Debug, Default)]
+pub(crate) struct CookieFile {
+    /// Its path, if the agent can write it.
+    pub(crate) path: Option<PathBuf>,
+    /// The file from which the cookie comes, even if the agent cannot write it.
+    pub(crate) used: Option<PathBuf>,
+    /// The cookie that the agent has saved there since it last read the file.
+    pub(crate) saved: Option<Cookie>,
+    /// The runtime directory that the user has named.
+    runtime_dir: Option<PathBuf>,
+    cluster: ClusterName,
+}
+
+impl CookieFile {
+    pub(crate) fn of(sources: &CookieSources, args: &AgentArgs) -> Self {
+        Self {
+            path: sources.writable_file(),
+            used: sources.used_file(),
+            saved: None,
+            runtime_dir: args.runtime_dir.clone(),
+            cluster: args.cluster.clone(),
+        }
+    }
+
+    /// Returns why the file must stay as it is, if it must: another cluster would lose its cookie.
+    pub(crate) fn other_use(&self) -> Option<String> {
+        let path = self.path.as_ref()?;
+        // Other agents may use the default directory.
+        for dir in [self.runtime_dir.as_deref(), None] {
+            let Ok(dir) = RuntimeDir::find(dir) else { continue };
+            if let Some(other) = dir.other_user_of(path, self.cluster.as_str()) {
+                return Some(format!(
+                    "{} is also the cookie of {} in the cluster {}",
+                    tilde(path),
+                    other.name,
+                    other.cluster
+                ));
+            }
+        }
+        None
+    }
+
+    /// Replaces the cookie in the file.
+    ///
+    /// # Errors
+    /// Why the file still has the old one.
+    pub(crate) fn save(&mut self, cookie: &Cookie) -> Result<(), String> {
+        if let Some(why) = self.other_use() {
+            return Err(why);
+        }
+        let path = self.path.as_ref().ok_or("this agent has no file for it")?;
+        replace(path, cookie).map_err(|error| format!("{}: {}", path.display(), system(&error)))?;
+        self.saved = Some(cookie.clone());
+        Ok(())
+    }
+}

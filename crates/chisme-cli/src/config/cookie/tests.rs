@@ -1,0 +1,94 @@
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+
+use chisme::Cookie;
+use chisme_terminal::UsageError;
+
+use super::generate::{make, weakness};
+use super::read::{Found, read_text};
+use super::sources::CookieSources;
+use crate::api::cookie_text::CookieText;
+
+fn cookie_file(dir: &Path, content: &str, mode: u32) -> PathBuf {
+    let path = dir.join("cookie");
+    std::fs::write(&path, content).expect("written");
+    std::fs::set_permissions(&path, PermissionsExt::from_mode(mode)).expect("set");
+    path
+}
+
+#[test]
+fn byte_order_mark_is_no_part_of_a_cookie() {
+    let text = read_text("cookie", "\u{feff}of a bakery\n".as_bytes());
+    assert!(text.is_ok_and(|text| text.0 == "of a bakery\n"));
+}
+
+fn find_in(path: PathBuf) -> Result<Found, UsageError> {
+    CookieSources { text: None, file: Some(("--cookie-file".to_owned(), path)) }.find()
+}
+
+#[test]
+fn cookie_file_is_read_without_line_ending() {
+    let dir = tempfile::tempdir().expect("made");
+    for content in ["malla_secret", "malla_secret\n", "malla_secret\r\n", "\u{feff}malla_secret\n"]
+    {
+        let found = find_in(cookie_file(dir.path(), content, 0o600)).expect(content);
+        assert_eq!(found.cookie, Cookie::new("malla_secret").expect("valid"));
+    }
+    let found = find_in(cookie_file(dir.path(), " two \n\n", 0o600)).expect("valid");
+    assert_eq!(found.cookie, Cookie::new(" two").expect("valid"));
+}
+
+#[test]
+fn cookie_file_readable_by_others_is_rejected() {
+    let dir = tempfile::tempdir().expect("made");
+    for mode in [0o644, 0o640, 0o604, 0o622] {
+        let path = cookie_file(dir.path(), "malla_secret", mode);
+        let error = find_in(path.clone()).expect_err("refused").to_string();
+        let fix = format!("(mode {mode:04o}); chmod 600 {}", path.display());
+        assert!(error.contains(&fix), "{error}");
+        assert!(!error.contains("malla_secret"), "{error}");
+    }
+}
+
+#[test]
+fn empty_cookie_is_rejected() {
+    let dir = tempfile::tempdir().expect("made");
+    let error = find_in(cookie_file(dir.path(), "\n", 0o600)).expect_err("empty").to_string();
+    assert!(error.contains("empty") && error.contains("chisme cookie"), "{error}");
+    let text = Some(("CHISME_COOKIE".to_owned(), CookieText(String::new())));
+    let error = CookieSources { text, file: None }.find().expect_err("empty").to_string();
+    assert!(error.starts_with("CHISME_COOKIE: the cookie is empty"), "{error}");
+}
+
+#[test]
+fn cookie_text_precedes_file() {
+    let text = Some(("--cookie".to_owned(), CookieText("from the flag".to_owned())));
+    let file = Some(("--cookie-file".to_owned(), PathBuf::from("/nonexistent")));
+    let found = CookieSources { text, file }.find().expect("found");
+    assert_eq!(found.cookie, Cookie::new("from the flag").expect("valid"));
+    assert_eq!(found.origin, "--cookie");
+}
+
+#[test]
+fn new_cookie_file_is_private_and_kept() {
+    let dir = tempfile::tempdir().expect("made");
+    let path = make(Some(dir.path().join("new"))).expect("made");
+    assert_eq!(path.metadata().expect("there").mode() & 0o777, 0o400);
+    let text = std::fs::read_to_string(&path).expect("readable");
+    assert!(text.len() == 65 && text.trim_end().chars().all(|c| c.is_ascii_hexdigit()));
+    let found = find_in(path.clone()).expect("valid");
+    assert!(weakness(&found).is_none());
+    let error = make(Some(path.clone())).expect_err("exists").to_string();
+    assert!(error.contains("not overwritten"), "{error}");
+    assert_eq!(std::fs::read_to_string(&path).expect("readable"), text);
+    let other = make(Some(dir.path().join("other"))).expect("made");
+    assert_ne!(std::fs::read_to_string(other).expect("readable"), text);
+}
+
+#[test]
+fn short_cookie_gives_warning() {
+    let dir = tempfile::tempdir().expect("made");
+    let found = find_in(cookie_file(dir.path(), "malla_secret", 0o600)).expect("accepted");
+    let warning = weakness(&found).expect("weak");
+    assert!(warning.contains("chisme cookie") && !warning.contains("malla"), "{warning}");
+}

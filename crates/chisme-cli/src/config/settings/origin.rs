@@ -1,0 +1,126 @@
+//! Where the value of a setting comes from, and which origin takes precedence: flag, environment variable, file or default.
+
+use std::error::Error as _;
+use std::ffi::OsString;
+use std::fmt;
+use std::num::{IntErrorKind, ParseIntError};
+use std::path::PathBuf;
+
+use chisme_terminal::UsageError;
+use clap::error::{ContextKind, ContextValue};
+
+use crate::config::file::ConfigFile;
+use crate::config::flags;
+use crate::process::home_dir::tilde;
+
+/// The environment variable that names the default seed.
+const CLUSTER_DNS_NAME: &str = "CLUSTER_DNS_NAME";
+
+/// The places where settings are, besides the environment variables of this process.
+pub(crate) struct Sources {
+    /// The command line.
+    pub(crate) words: Vec<OsString>,
+    /// The configuration file. Empty if there is none.
+    pub(crate) file: ConfigFile,
+}
+
+/// Where the value of a setting comes from.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Origin {
+    /// A flag, such as `--bind`.
+    Flag(String),
+    /// An environment variable.
+    Variable(String),
+    /// A key of the configuration file.
+    File(String, PathBuf),
+    /// The user has not set the value, so the default counts.
+    Default,
+}
+
+impl Sources {
+    /// Returns the sources without a configuration file.
+    pub(crate) fn new(words: &[OsString]) -> Self {
+        Self { words: words.to_vec(), file: ConfigFile::default() }
+    }
+
+    /// Describes a wrong value in one line, which starts with its origin. clap always names the flag.
+    pub(crate) fn wrong_value(&self, error: &clap::Error) -> UsageError {
+        let Some(key) = flags::wrong_key(error) else { return UsageError::new(error.to_string()) };
+        let value = match error.get(ContextKind::InvalidValue) {
+            Some(ContextValue::String(value)) => value.as_str(),
+            _ => "",
+        };
+        let reason = match (error.source(), error.get(ContextKind::ValidValue)) {
+            (Some(reason), _) => match reason.downcast_ref().map(ParseIntError::kind) {
+                Some(IntErrorKind::InvalidDigit) => "expected a whole number".to_owned(),
+                Some(IntErrorKind::Zero) => "expected a whole number above 0".to_owned(),
+                _ => reason.to_string(),
+            },
+            (None, Some(ContextValue::Strings(valid))) if !valid.is_empty() => {
+                format!("expected {}", valid.join(" or "))
+            }
+            _ => "it needs a value".to_owned(),
+        };
+        UsageError::new(format!("{}: {value:?}: {reason}", self.origin(&key)))
+    }
+
+    /// Returns the command line with the keys of the configuration file. A key counts like a flag that the user has not
+    /// typed, unless its environment variable is set.
+    pub(super) fn all_words(&self) -> Vec<OsString> {
+        let mut words = self.words.clone();
+        for (key, values) in &self.file.settings {
+            if !matches!(self.origin(key), Origin::File(..)) {
+                continue;
+            }
+            for value in values {
+                words.push(format!("{}={value}", flags::flag(key)).into());
+            }
+        }
+        if self.origin("connect") == Origin::Variable(CLUSTER_DNS_NAME.to_owned()) {
+            let mut word = OsString::from("--connect=");
+            word.push(std::env::var_os(CLUSTER_DNS_NAME).unwrap_or_default());
+            words.push(word);
+        }
+        words
+    }
+
+    /// Returns where the value of a setting comes from.
+    pub(crate) fn origin(&self, key: &str) -> Origin {
+        if flags::is_typed(key, &self.words) {
+            return Origin::Flag(flags::flag(key));
+        }
+        let variable = flags::variable(key);
+        if flags::is_set(&variable) {
+            return Origin::Variable(variable);
+        }
+        if self.file.settings.contains_key(key) {
+            return Origin::File(key.to_owned(), self.file.path.clone());
+        }
+        if key == "connect" && flags::is_set(CLUSTER_DNS_NAME) {
+            return Origin::Variable(CLUSTER_DNS_NAME.to_owned());
+        }
+        Origin::Default
+    }
+}
+
+impl Origin {
+    /// Returns the rank of the origin. The value with the highest rank counts.
+    pub(super) const fn rank(&self) -> u8 {
+        match self {
+            Self::Flag(_) => 3,
+            Self::Variable(_) => 2,
+            Self::File(..) => 1,
+            Self::Default => 0,
+        }
+    }
+}
+
+impl fmt::Display for Origin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Flag(name) | Self::Variable(name) => f.write_str(name),
+            Self::File(key, path) => write!(f, "`{key}` in {}", tilde(path)),
+            Self::Default => f.write_str("the default"),
+        }
+    }
+}

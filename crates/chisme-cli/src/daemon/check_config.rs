@@ -1,0 +1,39 @@
+//! `chisme check`: validates the settings of an agent without starting it.
+
+use std::ffi::OsString;
+use std::process::ExitCode;
+
+use chisme_terminal::{Table, complain, out, stdout_has_colours};
+
+use super::node_builder::{builder, start_error};
+use crate::config::cookie::in_use::Cookies;
+use crate::config::flags;
+use crate::config::settings::Settings;
+
+/// Checks the settings of an agent, and shows them with their origins.
+pub(crate) fn check(words: &[OsString]) -> anyhow::Result<ExitCode> {
+    let settings = Settings::load(words)?;
+    let cookies = Cookies::read(&settings.cookie, &settings.args)?;
+    builder(&settings, &settings.record, &cookies)
+        .check()
+        .map_err(|error| start_error(&settings, &error))?;
+    let mut table = Table::new(stdout_has_colours(), &["SETTING", "VALUE", "FROM"]);
+    for setting in flags::settings() {
+        let key = setting.get_id().as_str();
+        if key == "cookie" {
+            // It may come from a default file, which no setting names.
+            let origin = cookies.primary.origin.clone();
+            table.add_row([key.into(), "(secret)".into(), origin.into()]);
+            continue;
+        }
+        let Some(value) = settings.text(key) else { continue };
+        let value = if setting.is_hide_env_values_set() { "(secret)".to_owned() } else { value };
+        let origin = settings.sources.origin(key).to_string();
+        table.add_row([key.into(), value.into(), origin.into()]);
+    }
+    out(&format!("{}\n", table.render()))?;
+    for warning in cookies.warnings() {
+        complain(&format!("warning: {warning}"));
+    }
+    Ok(ExitCode::SUCCESS)
+}

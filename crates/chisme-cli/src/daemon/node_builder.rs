@@ -1,0 +1,100 @@
+//! Turns the settings into a node, and words the errors of its start.
+
+use std::sync::Arc;
+
+use chisme::proto::Sibling;
+use chisme::seed::ResolverSettings;
+use chisme::{Builder, Cluster, Cookie, Record, StartError};
+use chisme_terminal::with_causes;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use crate::config::cookie::in_use::Cookies;
+use crate::config::cookie::save::CookieFile;
+use crate::config::host_address::bind_error;
+use crate::config::settings::Settings;
+
+pub(super) async fn start(
+    settings: &Settings,
+    record: &Record,
+    cookies: &Cookies,
+    siblings: watch::Receiver<Vec<Sibling>>,
+) -> anyhow::Result<Cluster> {
+    let mut builder = builder(settings, record, cookies).siblings(siblings);
+    if cookies.file.lock().path.is_some() {
+        let file = Arc::clone(&cookies.file);
+        builder = builder.save_cookie(move |cookie| save(&file, &cookie));
+    }
+    builder.start().await.map_err(|error| start_error(settings, &error))
+}
+
+pub(super) fn start_error(settings: &Settings, error: &StartError) -> anyhow::Error {
+    match error {
+        StartError::Bind { addr, error } => {
+            let origin = settings.sources.origin("bind");
+            let problem = bind_error(*addr, &origin, error);
+            if error.kind() != std::io::ErrorKind::AddrInUse {
+                return problem;
+            }
+            anyhow::anyhow!("{problem}, or leave {origin} out to take the next free one")
+        }
+        other => anyhow::anyhow!("cannot start: {}", with_causes(other)),
+    }
+}
+
+/// Returns a node with these settings, which is not started yet.
+pub(super) fn builder(settings: &Settings, record: &Record, cookies: &Cookies) -> Builder {
+    let args = &settings.args;
+    let mut builder = Cluster::builder(settings.name.as_str())
+        .cookie(cookies.primary.cookie.clone())
+        .cluster_name(args.cluster.as_str())
+        .resolver(ResolverSettings::with_nameservers(args.dns_server.clone()))
+        .detector(args.preset.detector())
+        .lifelines(args.lifelines)
+        .encryption(args.encrypt);
+    if let Some(members) = args.max_members {
+        builder = builder.max_members(members);
+    }
+    if let Some(time) = args.forget_after {
+        builder = builder.forget_after(time);
+    }
+    if let Some(versions) = args.test_protocol {
+        builder = builder.versions(versions);
+    }
+    for cookie in &cookies.accepted {
+        builder = builder.accept_cookie(cookie.cookie.clone());
+    }
+    for &addr in &settings.bind {
+        builder = builder.bind(addr);
+    }
+    for &network in &args.allow {
+        builder = builder.allow(network);
+    }
+    for &addr in &settings.advertise {
+        builder = builder.advertise(addr);
+    }
+    for seed in &settings.seeds {
+        builder = builder.seed(seed);
+    }
+    for (key, value) in &record.tags {
+        builder = builder.tag(key, value);
+    }
+    for service in record.services.values() {
+        builder = builder.service(service.clone());
+    }
+    builder
+}
+
+/// Saves the cookie that a member has sent, and returns whether that succeeded.
+fn save(file: &Mutex<CookieFile>, cookie: &Cookie) -> bool {
+    let saved = file.lock().save(cookie);
+    match &saved {
+        Ok(()) => {
+            tracing::info!("a member has changed the cookie, and the cookie file has the new one")
+        }
+        Err(why) => {
+            tracing::error!("a member has changed the cookie, and this agent cannot save it: {why}")
+        }
+    }
+    saved.is_ok()
+}

@@ -1,0 +1,92 @@
+//! Reacts to signals until the node stops, and chooses the exit status.
+
+use std::net::SocketAddr;
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+use chisme::NodeName;
+use chisme::proto::StopReason;
+
+use crate::agent::reload;
+use crate::agent::state::AgentState;
+use crate::process::signals::{SignalRequest, Signals};
+use crate::process::systemd;
+
+/// Signals within this time are one request: `timeout` signals the process, and then its group.
+const ONE_REQUEST: Duration = Duration::from_millis(100);
+
+pub(super) fn exit_code(ended: Result<(), Ended>, name: &NodeName) -> anyhow::Result<ExitCode> {
+    match ended {
+        Ok(()) => {
+            tracing::info!("{name} has left the cluster");
+            Ok(ExitCode::SUCCESS)
+        }
+        Err(Ended::Forced(code)) => Ok(ExitCode::from(code)),
+        Err(Ended::Conflict) => anyhow::bail!(
+            "another live node holds the name {name} with a newer start; this one has stopped"
+        ),
+        Err(Ended::Moved(addr)) => anyhow::bail!(
+            "the address of --bind is gone, and the host has {addr} now; this agent has stopped, so that it can start again there"
+        ),
+        Err(Ended::Unknown(reason)) => anyhow::bail!("the node has stopped: {reason:?}"),
+    }
+}
+
+/// Why an agent ended without a normal leave.
+pub(super) enum Ended {
+    /// A second signal arrived. Contains the exit status.
+    Forced(u8),
+    /// Another live node has the same name.
+    Conflict,
+    /// The host has lost the address at which the node listens, and has this one instead.
+    Moved(SocketAddr),
+    /// The node stopped for an unknown reason.
+    Unknown(Option<StopReason>),
+}
+
+/// Handles signals until the node stops.
+pub(super) async fn until_stopped(
+    state: &AgentState,
+    signals: &mut Signals,
+    reloader: &mut reload::Reloader,
+) -> Result<(), Ended> {
+    let stopped = state.cluster.stopped();
+    tokio::pin!(stopped);
+    let mut leaving_since: Option<Instant> = None;
+    loop {
+        let request = tokio::select! {
+            reason = &mut stopped => return match reason {
+                Some(StopReason::Left) => Ok(()),
+                Some(StopReason::NameConflict) => Err(Ended::Conflict),
+                reason => Err(Ended::Unknown(reason)),
+            },
+            request = signals.next() => request,
+        };
+        match (request, leaving_since) {
+            (SignalRequest::Reload, _) => reloader.reload(state).await,
+            (SignalRequest::TerminalClosed, None) => {
+                leaving_since = Some(Instant::now());
+                leave(state, "the terminal is closed");
+            }
+            // Both the shell and the kernel send the signal.
+            (SignalRequest::TerminalClosed, Some(_)) => {}
+            (SignalRequest::Leave { signal, .. }, None) => {
+                leaving_since = Some(Instant::now());
+                leave(state, &format!("{signal} (a second one stops at once)"));
+            }
+            (SignalRequest::Leave { .. }, Some(since)) if since.elapsed() < ONE_REQUEST => {}
+            (SignalRequest::Leave { signal, status }, Some(_)) => {
+                tracing::warn!("{signal} again: stopping at once, without saying goodbye");
+                return Err(Ended::Forced(status));
+            }
+        }
+    }
+}
+
+/// Starts to leave the cluster. The node stops when that is done.
+fn leave(state: &AgentState, why: &str) {
+    systemd::report_leave();
+    tracing::info!("leaving the cluster: {why}");
+    let cluster = state.cluster.clone();
+    tokio::spawn(async move { cluster.leave().await });
+}

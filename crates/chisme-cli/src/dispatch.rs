@@ -1,0 +1,152 @@
+//! Parses the command line, and calls the function of its command.
+
+use std::ffi::OsString;
+use std::process::ExitCode;
+
+use anyhow::Context;
+use chisme::ServiceStatus;
+use chisme_terminal::{exit_code, out};
+use clap::FromArgMatches;
+
+use crate::api::messages::PublishRequest;
+use crate::api::services::StatusChange;
+use crate::client::commands::{
+    connect, events, keys, members, messages, ping, run, services, status, tags, wait, watch,
+};
+use crate::client::connection::client;
+use crate::client::exit_status::changed;
+use crate::config::cookie::generate::make;
+use crate::config::flags::{self, Cli, Command, KeysCommand, ServicesCommand, TagsCommand, Target};
+use crate::config::settings::origin::Sources;
+use crate::daemon::{check_config, start};
+use crate::demo;
+use crate::process::{pid1, supervisor};
+
+/// Runs the program with the arguments of this process.
+pub fn main() -> ExitCode {
+    let words: Vec<OsString> = std::env::args_os().collect();
+    let matches = match flags::parse(&words) {
+        Ok(matches) => matches,
+        Err(error) if flags::wrong_key(&error).is_some() => {
+            return exit_code(Err(Sources::new(&words).wrong_value(&error).into()));
+        }
+        Err(error) => error.exit(),
+    };
+    let Cli { target, command } =
+        Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    if matches!(command, Command::Agent(_))
+        && let Some(status) = pid1::run_child_of_process_1()
+    {
+        return status;
+    }
+    exit_code(dispatch(command, &target, &words))
+}
+
+fn dispatch(command: Command, target: &Target, words: &[OsString]) -> anyhow::Result<ExitCode> {
+    match command {
+        Command::Agent(_) => start::run(words),
+        Command::Check(_) => check_config::check(words),
+        Command::Demo => demo::run(),
+        Command::Guard { parent, becomes: true, command } => {
+            supervisor::become_program(parent, &command)
+        }
+        Command::Guard { parent, becomes: false, command } => supervisor::guard(parent, &command),
+        Command::Cookie { output } => {
+            let path = make(output)?;
+            out(&format!("{}\n", path.display()))?;
+            Ok(ExitCode::SUCCESS)
+        }
+        Command::Completions { shell } => {
+            let mut script = Vec::new();
+            clap_complete::generate(shell, &mut flags::definition(), "chisme", &mut script);
+            out(&String::from_utf8(script)?)?;
+            Ok(ExitCode::SUCCESS)
+        }
+        Command::Man { dir } => {
+            let problem = format!("cannot write manual pages to {}", dir.display());
+            std::fs::create_dir_all(&dir).context(problem.clone())?;
+            clap_mangen::generate_to(flags::definition(), &dir).context(problem)?;
+            Ok(ExitCode::SUCCESS)
+        }
+        command => tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()?
+            .block_on(ask(command, target)),
+    }
+}
+
+/// Runs a command that queries a running agent.
+async fn ask(command: Command, target: &Target) -> anyhow::Result<ExitCode> {
+    // These also work before there is an agent.
+    match command {
+        Command::Run(args) => return run::run(&args, target).await,
+        Command::Wait(args) => return wait::wait(&args, target).await,
+        Command::Services { command: Some(ServicesCommand::Register(args)), .. } => {
+            return services::register(&args, target).await;
+        }
+        _ => {}
+    }
+    let agent = client(target)?;
+    match command {
+        Command::Connect { peer } => connect::connect(&agent, &peer).await,
+        Command::Nodes => members::nodes(&agent).await,
+        Command::Members { json } => members::members(&agent, json).await,
+        Command::Watch => watch::watch(&agent).await,
+        Command::Events { json } => events::events(&agent, json).await,
+        Command::Publish { latest, topic, data } => {
+            messages::publish(&agent, &topic, PublishRequest { data, latest }).await
+        }
+        Command::Subscribe(args) => messages::subscribe(&agent, &args).await,
+        Command::Ping { name } => ping::ping(&agent, &name).await,
+        Command::Forget { name } => changed(agent.forget(&name).await),
+        Command::Leave => changed(agent.leave().await),
+        Command::Refresh => changed(agent.refresh().await),
+        Command::Status { json } => status::status(&agent, json).await,
+        Command::Keys { command: None, json } => keys::list::list(&agent, json).await,
+        Command::Keys { command: Some(command), .. } => match command {
+            KeysCommand::Rotate { cookie_file, timeout, without_missing } => {
+                keys::rotate::rotate(agent, cookie_file.as_deref(), timeout, without_missing).await
+            }
+            KeysCommand::List { json } => keys::list::list(&agent, json).await,
+            KeysCommand::Revoke { key: Some(key), without_missing, .. } => {
+                keys::revoke::revoke(&agent, key, without_missing).await
+            }
+            KeysCommand::Revoke { key: None, without_missing, .. } => {
+                keys::revoke::revoke_others(&agent, without_missing).await
+            }
+        },
+        Command::Tags { command } => match command {
+            TagsCommand::Set { replace, tags } => tags::set(&agent, tags, replace).await,
+            TagsCommand::List { json } => tags::list(&agent, json).await,
+            TagsCommand::Unset { keys } => tags::unset(&agent, &keys).await,
+        },
+        Command::Services { command: None, json } => services::list(&agent, json).await,
+        Command::Services { command: Some(command), .. } => match command {
+            ServicesCommand::Status { name, status } => {
+                let change = StatusChange { status, until_restart: false };
+                changed(agent.set_status(&name, &change, None).await)
+            }
+            ServicesCommand::Drain { name, until_restart } => {
+                let change = StatusChange { status: ServiceStatus::Draining, until_restart };
+                changed(agent.set_status(&name, &change, None).await)
+            }
+            ServicesCommand::Deregister { name } => changed(agent.deregister(&name, None).await),
+            ServicesCommand::Register(_) => unreachable!("handled above"),
+        },
+        Command::Instances { name, json, watch: false } => {
+            services::instances(&agent, &name, json).await
+        }
+        Command::Instances { name, json, watch: true } => {
+            services::watch_instances(&agent, &name, json).await
+        }
+        Command::Agent(_)
+        | Command::Check(_)
+        | Command::Demo
+        | Command::Guard { .. }
+        | Command::Cookie { .. }
+        | Command::Completions { .. }
+        | Command::Man { .. }
+        | Command::Run(_)
+        | Command::Wait(_) => unreachable!("handled before"),
+    }
+}

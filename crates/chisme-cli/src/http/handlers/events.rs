@@ -1,0 +1,33 @@
+//! Streams the event log as server-sent events.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use axum::extract::{Query, State};
+use axum::http::HeaderMap;
+use axum::response::sse::{Event, KeepAlive, Sse};
+use axum::response::{IntoResponse, Response};
+
+use crate::api::events::EventsStart;
+use crate::http::handler_state::Shared;
+
+/// How often a connection that follows events is written to, so that both sides notice when it is gone.
+pub(super) const KEEP_ALIVE: Duration = Duration::from_secs(15);
+
+pub(crate) async fn events(
+    State(shared): State<Shared>,
+    Query(start): Query<EventsStart>,
+    headers: HeaderMap,
+) -> Response {
+    let known = headers.get("last-event-id").and_then(|id| id.to_str().ok());
+    let reader = match (known, start.past) {
+        (None, Some(count)) => shared.agent.timeline.replay(count),
+        _ => shared.agent.timeline.follow(known),
+    };
+    let stream = futures_util::stream::unfold(reader, async |mut reader| {
+        let (id, line) = reader.next().await?;
+        let event = Event::default().id(id).event(line.event.to_string()).json_data(&line);
+        Some((Ok::<_, Infallible>(event.expect("a line is valid JSON")), reader))
+    });
+    Sse::new(stream).keep_alive(KeepAlive::new().interval(KEEP_ALIVE)).into_response()
+}

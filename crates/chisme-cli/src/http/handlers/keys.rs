@@ -1,0 +1,97 @@
+//! Lists, adds, activates and revokes the keys of the cluster.
+
+use axum::Json;
+use axum::body::Bytes;
+use axum::extract::{FromRequest, Path, Request, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use chisme::{Cookie, KeyError, KeyId, MemberKeys};
+use serde::Serialize;
+use zeroize::Zeroize;
+
+use crate::api::keys::{AddedKey, KeyStep, MemberKeysRow, NewKey};
+use crate::http::errors::{invalid, problem};
+use crate::http::handler_state::Shared;
+use crate::http::json_body::Input;
+
+/// The request for a new key. Its buffer is wiped, and no error quotes it, because it may contain a cookie.
+pub(crate) struct Secret(NewKey);
+
+impl<S: Send + Sync> FromRequest<S> for Secret {
+    type Rejection = Response;
+
+    async fn from_request(request: Request, state: &S) -> Result<Self, Response> {
+        let bytes = Bytes::from_request(request, state).await;
+        let bytes = bytes.map_err(IntoResponse::into_response)?;
+        let new = serde_json::from_slice(&bytes);
+        if let Ok(mut bytes) = bytes.try_into_mut() {
+            bytes.zeroize();
+        }
+        let expected = r#"expected {"cookie": TEXT}, or {} for a random cookie"#;
+        new.map(Self).map_err(|_| problem(StatusCode::BAD_REQUEST, expected))
+    }
+}
+
+fn key_rows(members: Vec<MemberKeys>) -> Vec<MemberKeysRow> {
+    members.into_iter().map(MemberKeysRow::from).collect()
+}
+
+pub(crate) async fn keys(State(shared): State<Shared>) -> Response {
+    keys_answer(shared.agent.cluster.keys_of_members().await.map(key_rows))
+}
+
+pub(crate) async fn add_key(State(shared): State<Shared>, Secret(new): Secret) -> Response {
+    let cookie = match &new.cookie {
+        Some(text) => match Cookie::new(&text.0) {
+            Ok(cookie) => cookie,
+            Err(error) => return invalid(error),
+        },
+        None => {
+            // This agent is the one that has to save it.
+            let file = shared.agent.cookie_file.lock();
+            if let Some(why) = file.other_use() {
+                return invalid(format!("{why}: give each cluster a file of its own"));
+            }
+            Cookie::random()
+        }
+    };
+    let added = shared.agent.cluster.add_key(cookie).await;
+    keys_answer(
+        added.map(|(key, members)| AddedKey { key: key.to_string(), members: key_rows(members) }),
+    )
+}
+
+pub(crate) async fn use_key(
+    State(shared): State<Shared>,
+    Path(key): Path<String>,
+    Input(step): Input<KeyStep>,
+) -> Response {
+    let key: KeyId = match key.parse() {
+        Ok(key) => key,
+        Err(error) => return invalid(error),
+    };
+    let cluster = &shared.agent.cluster;
+    let members = match step {
+        KeyStep::Accept => cluster.share_key(key).await,
+        KeyStep::Seal => cluster.use_key(key).await,
+        KeyStep::Only => cluster.use_only_key(key).await,
+    };
+    keys_answer(members.map(key_rows))
+}
+
+pub(crate) async fn revoke_key(State(shared): State<Shared>, Path(key): Path<String>) -> Response {
+    match key.parse::<KeyId>() {
+        Ok(key) => keys_answer(shared.agent.cluster.revoke_key(key).await.map(key_rows)),
+        Err(error) => invalid(error),
+    }
+}
+
+fn keys_answer<T: Serialize>(answer: Result<T, KeyError>) -> Response {
+    match answer {
+        Ok(answer) => Json(answer).into_response(),
+        Err(error @ (KeyError::Stopped(_) | KeyError::Busy)) => {
+            problem(StatusCode::SERVICE_UNAVAILABLE, error.to_string())
+        }
+        Err(error) => invalid(error),
+    }
+}

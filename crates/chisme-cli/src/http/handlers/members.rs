@@ -1,0 +1,112 @@
+//! Lists the members, and changes the membership: connect, ping, forget, refresh, leave and block.
+
+use axum::Json;
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
+use chisme::seed::Seed;
+use chisme::{ConnectError, NodeName};
+
+use crate::api::members::{
+    BlockRequest, ConnectAnswer, ConnectRequest, ContactRow, ForgetRequest, PingAnswer, PingRequest,
+};
+use crate::http::errors::{invalid, or_stopped};
+use crate::http::handler_state::Shared;
+use crate::http::json_body::Input;
+use crate::http::json_list::list;
+
+pub(crate) async fn members(State(shared): State<Shared>) -> Response {
+    let snapshot = shared.agent.cluster.snapshot();
+    let keys = (0..snapshot.live() + snapshot.departed().len()).collect();
+    list(&shared.agent.cluster, snapshot, keys, |snapshot, index| {
+        snapshot.members().iter().chain(snapshot.departed()).nth(index).cloned()
+    })
+}
+
+pub(crate) async fn nodes(State(shared): State<Shared>) -> Response {
+    let snapshot = shared.agent.cluster.snapshot();
+    let keys = (0..snapshot.live()).collect();
+    list(&shared.agent.cluster, snapshot, keys, |snapshot, index: usize| {
+        let member = &snapshot.members()[index];
+        if member.is_local { None } else { Some(member.name.to_string()) }
+    })
+}
+
+pub(crate) async fn connect(
+    State(shared): State<Shared>,
+    Input(request): Input<ConnectRequest>,
+) -> Response {
+    if let Err(error) = request.peer.parse::<Seed>() {
+        return invalid(error);
+    }
+    let answer = match shared.agent.cluster.connect(&request.peer).await {
+        Ok(report) | Err(ConnectError::NotJoined(report)) => ConnectAnswer {
+            connected: report.joined(),
+            contacts: report.contacts.iter().map(ContactRow::of).collect(),
+            error: None,
+        },
+        Err(error) => ConnectAnswer {
+            connected: false,
+            contacts: Vec::new(),
+            error: Some(chisme_terminal::with_causes(&error)),
+        },
+    };
+    Json(answer).into_response()
+}
+
+pub(crate) async fn ping(
+    State(shared): State<Shared>,
+    Input(request): Input<PingRequest>,
+) -> Response {
+    if let Err(error) = NodeName::parse(&request.name) {
+        return invalid(error);
+    }
+    if request.name == shared.agent.cluster.name().as_str() {
+        let error = Some(format!("{} is this node itself", request.name));
+        return Json(PingAnswer { rtt_ns: None, error }).into_response();
+    }
+    let answer = match shared.agent.cluster.ping(&request.name).await {
+        Ok(rtt) => PingAnswer {
+            rtt_ns: Some(u64::try_from(rtt.as_nanos()).unwrap_or(u64::MAX)),
+            error: None,
+        },
+        Err(error) => {
+            PingAnswer { rtt_ns: None, error: Some(chisme_terminal::with_causes(&error)) }
+        }
+    };
+    Json(answer).into_response()
+}
+
+pub(crate) async fn forget(
+    State(shared): State<Shared>,
+    Input(request): Input<ForgetRequest>,
+) -> Response {
+    let name = match NodeName::parse(&request.name) {
+        Ok(name) => name,
+        Err(error) => return invalid(error),
+    };
+    match shared.agent.cluster.forget(&name).await {
+        Ok(true) => Json(()).into_response(),
+        Ok(false) => {
+            invalid(format!("{name} is not down: only a member that is down can be forgotten"))
+        }
+        Err(stopped) => or_stopped::<()>(Err(stopped)),
+    }
+}
+
+pub(crate) async fn refresh(State(shared): State<Shared>) -> Response {
+    or_stopped(shared.agent.cluster.refresh_seeds().await)
+}
+
+pub(crate) async fn leave(State(shared): State<Shared>) -> Json<()> {
+    tracing::info!("leaving: asked by a client");
+    shared.agent.cluster.leave().await;
+    Json(())
+}
+
+pub(crate) async fn block(
+    State(shared): State<Shared>,
+    Input(request): Input<BlockRequest>,
+) -> Response {
+    tracing::warn!(addrs = ?request.addrs, "fault injection: these addresses are cut off");
+    or_stopped(shared.agent.cluster.block(request.addrs).await)
+}

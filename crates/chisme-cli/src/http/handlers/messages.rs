@@ -1,0 +1,65 @@
+//! Publishes messages, and streams those of a topic as server-sent events.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::{Path, State};
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::sse::{Event, Sse};
+use axum::response::{IntoResponse, Response};
+use chisme::PublishError;
+use chisme::proto::{MAX_TOPIC_BYTES, PublishError as MessageError};
+use tokio::time::timeout;
+
+use super::events::KEEP_ALIVE;
+use crate::api::messages::PublishRequest;
+use crate::http::errors::{invalid, or_stopped, problem};
+use crate::http::handler_state::Shared;
+use crate::http::json_body::Input;
+
+pub(crate) async fn messages(
+    State(shared): State<Shared>,
+    Path(topic): Path<String>,
+    headers: HeaderMap,
+) -> Response {
+    if topic.len() > MAX_TOPIC_BYTES {
+        return invalid(MessageError::Topic);
+    }
+    let known = headers.get("last-event-id").and_then(|id| id.to_str().ok());
+    let reader = shared.agent.messages.read(topic, known);
+    let start = (reader, Duration::ZERO);
+    let stream = futures_util::stream::unfold(start, async |(mut reader, patience)| {
+        let event = if let Ok(next) = timeout(patience, reader.next()).await {
+            let (id, line) = next?;
+            let event = Event::default().id(id).event(line.event.as_str()).json_data(&line);
+            event.expect("a line is valid JSON")
+        } else {
+            // An id without a message, at once and in silence. So a client can go on there after it has lost its connection.
+            Event::default().id(reader.position())
+        };
+        Some((Ok::<_, Infallible>(event), (reader, KEEP_ALIVE)))
+    });
+    Sse::new(stream).into_response()
+}
+
+pub(crate) async fn publish(
+    State(shared): State<Shared>,
+    Path(topic): Path<String>,
+    Input(message): Input<PublishRequest>,
+) -> Response {
+    let cluster = &shared.agent.cluster;
+    let published = if message.latest {
+        cluster.publish_latest(&topic, message.data).await
+    } else {
+        cluster.publish(&topic, message.data).await
+    };
+    match published {
+        Ok(()) => Json(()).into_response(),
+        Err(PublishError::Stopped(stopped)) => or_stopped::<()>(Err(stopped)),
+        Err(PublishError::Message(error @ (MessageError::Busy | MessageError::NotConfirmed))) => {
+            problem(StatusCode::SERVICE_UNAVAILABLE, error.to_string())
+        }
+        Err(error) => invalid(error),
+    }
+}

@@ -1,0 +1,95 @@
+//! Lists the services of the cluster, and registers, drains and deregisters those of this node.
+
+use std::sync::Arc;
+
+use axum::extract::{Path, Query, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use rand::seq::SliceRandom;
+
+use crate::agent::registry::ServiceError;
+use crate::api::health_check::{Check, CheckPlan};
+use crate::api::services::{Offer, Owner, StatusChange};
+use crate::http::access::Access;
+use crate::http::errors::{changed, invalid, problem};
+use crate::http::handler_state::Shared;
+use crate::http::json_body::Input;
+use crate::http::json_list::{InstanceKey, list};
+use crate::process::panics::{self, Panicked};
+
+/// The maximum length of the owner of a lease in bytes. The agent saves each owner for its next start.
+const MAX_OWNER_BYTES: usize = 256;
+
+pub(crate) async fn services(State(shared): State<Shared>) -> Response {
+    let snapshot = shared.agent.cluster.snapshot();
+    let mut keys = Vec::new();
+    for instances in snapshot.services().values() {
+        keys.extend(InstanceKey::find_all(&snapshot, instances));
+    }
+    list(&shared.agent.cluster, snapshot, keys, |snapshot, key| key.instance(snapshot))
+}
+
+pub(crate) async fn instances(State(shared): State<Shared>, Path(name): Path<String>) -> Response {
+    let snapshot = shared.agent.cluster.snapshot();
+    let mut instances = snapshot.instances(&name);
+    // The same order as `Cluster::instances`, which would take another snapshot.
+    instances.shuffle(&mut rand::rng());
+    instances.sort_by_key(|one| (!one.member.is_local, one.is_suspected()));
+    let keys = InstanceKey::find_all(&snapshot, &instances);
+    list(&shared.agent.cluster, snapshot, keys, |snapshot, key| key.instance(snapshot))
+}
+
+pub(crate) async fn register(
+    State(shared): State<Shared>,
+    Path(name): Path<String>,
+    Query(Owner { owner }): Query<Owner>,
+    Input(offer): Input<Offer>,
+) -> Response {
+    if let Some(CheckPlan { target: Check::Command(_), .. }) = &offer.check
+        && shared.access != Access::Owner
+    {
+        let error = "checks by exec: are allowed on the Unix socket only";
+        return problem(StatusCode::FORBIDDEN, error);
+    }
+    let owner = owner.unwrap_or_default();
+    if owner.len() > MAX_OWNER_BYTES {
+        return invalid(format!(
+            "the owner is too long: at most {MAX_OWNER_BYTES} bytes are allowed"
+        ));
+    }
+    // The registration is completed even if the client is gone before.
+    let services = Arc::clone(&shared.agent.services);
+    let registration = async move { services.register(&name, offer, &owner).await };
+    match tokio::spawn(panics::isolate_async(registration)).await {
+        Ok(Ok(result)) => service_changed(result),
+        _ => Panicked.into_response(),
+    }
+}
+
+fn service_changed(result: Result<(), ServiceError>) -> Response {
+    match result {
+        Ok(()) => changed(Ok(())),
+        Err(ServiceError::Change(error)) => changed(Err(error)),
+        Err(error) => problem(StatusCode::CONFLICT, error.to_string()),
+    }
+}
+
+pub(crate) async fn set_status(
+    State(shared): State<Shared>,
+    Path(name): Path<String>,
+    Query(Owner { owner }): Query<Owner>,
+    Input(change): Input<StatusChange>,
+) -> Response {
+    let services = &shared.agent.services;
+    let owner = owner.as_deref();
+    let changed = services.set_status(&name, change.status, change.until_restart, owner).await;
+    service_changed(changed)
+}
+
+pub(crate) async fn deregister(
+    State(shared): State<Shared>,
+    Path(name): Path<String>,
+    Query(Owner { owner }): Query<Owner>,
+) -> Response {
+    service_changed(shared.agent.services.deregister(&name, owner.as_deref()).await)
+}

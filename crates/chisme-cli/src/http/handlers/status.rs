@@ -1,0 +1,67 @@
+//! The state of the agent itself: the web page, the probes, the metrics and the status report.
+
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use chisme::Health;
+use tokio::task::JoinSet;
+
+use crate::api::status::Readiness;
+use crate::http::errors::or_stopped;
+use crate::http::handler_state::Shared;
+use crate::process::panics::{self, Panicked};
+
+/// A node that meets nobody is ready after this time. It may be the first one, or the last one left.
+const READY_ALONE: Duration = Duration::from_secs(10);
+
+/// A page that shows the agent and its cluster.
+const PAGE: &str = include_str!("../page.html");
+
+/// The page may only ask this agent.
+const POLICY: &str = "default-src 'none'; connect-src 'self'; img-src data:; script-src 'unsafe-inline'; \
+     style-src 'unsafe-inline'; frame-ancestors 'none'";
+
+pub(crate) async fn ready(State(shared): State<Shared>) -> Response {
+    let cluster = &shared.agent.cluster;
+    let ready = cluster.is_ready(READY_ALONE);
+    let health = cluster.health();
+    let reason = match ready {
+        true if health.has_joined => "the node has joined the cluster",
+        true => "the node has met nobody: it may be the first one",
+        false if health.is_refused => "the cluster refuses this node: `chisme status` says why",
+        false => "the node is looking for others",
+    };
+    let status = if ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+    (status, Json(Readiness { ready, reason: reason.to_owned() })).into_response()
+}
+
+pub(crate) async fn page() -> Response {
+    let headers = [
+        (header::CONTENT_TYPE, "text/html; charset=utf-8"),
+        (header::CONTENT_SECURITY_POLICY, POLICY),
+    ];
+    (headers, PAGE).into_response()
+}
+
+pub(crate) async fn metrics(State(shared): State<Shared>) -> Response {
+    let text = shared.agent.metrics.render();
+    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response()
+}
+
+pub(crate) async fn health(State(shared): State<Shared>) -> Json<Health> {
+    Json(shared.agent.cluster.health())
+}
+
+pub(crate) async fn status(State(shared): State<Shared>) -> Result<Response, Panicked> {
+    // In a task, because a reader that waits for its turn must not hold the lock. The task ends with the request.
+    let mut task = JoinSet::new();
+    task.spawn(panics::isolate_async(async move {
+        let _reporting = shared.reporting.lock().await;
+        shared.agent.report().await
+    }));
+    let Some(Ok(report)) = task.join_next().await else { return Err(Panicked) };
+    Ok(or_stopped(report?))
+}

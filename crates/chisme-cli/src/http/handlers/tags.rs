@@ -1,0 +1,44 @@
+//! Reads and changes the tags of this node.
+
+use std::collections::BTreeMap;
+
+use axum::Json;
+use axum::extract::State;
+use axum::response::{IntoResponse, Response};
+use chisme::RecordEdit;
+
+use crate::api::services::TagChanges;
+use crate::http::errors::changed;
+use crate::http::handler_state::Shared;
+use crate::http::json_body::Input;
+
+pub(crate) async fn tags(State(shared): State<Shared>) -> Response {
+    Json(&shared.agent.cluster.record().tags).into_response()
+}
+
+pub(crate) async fn set_tags(
+    State(shared): State<Shared>,
+    Input(tags): Input<BTreeMap<String, String>>,
+) -> Response {
+    let result = shared.agent.cluster.set_tags(tags).await;
+    shared.agent.services.save().await;
+    changed(result)
+}
+
+pub(crate) async fn change_tags(
+    State(shared): State<Shared>,
+    Input(tags): Input<TagChanges>,
+) -> Response {
+    let mut set = BTreeMap::new();
+    let mut removed = Vec::new();
+    for (key, value) in tags {
+        match value {
+            Some(value) => _ = set.insert(key, value),
+            None => removed.push(key),
+        }
+    }
+    let edits = vec![RecordEdit::RemoveTags(removed), RecordEdit::MergeTags(set)];
+    let result = shared.agent.cluster.edit_record(RecordEdit::All(edits)).await;
+    shared.agent.services.save().await;
+    changed(result)
+}

@@ -1,0 +1,23 @@
+//! The client address by which a listener shares its limits.
+
+use std::net::{IpAddr, SocketAddr};
+
+/// Where a connection comes from. Limits are shared between sources.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Source {
+    /// The Unix socket, whose clients all belong to one user.
+    Local,
+    Ip(IpAddr),
+}
+
+impl From<SocketAddr> for Source {
+    fn from(addr: SocketAddr) -> Self {
+        Self::Ip(addr.ip().to_canonical())
+    }
+}
+
+impl From<tokio::net::unix::SocketAddr> for Source {
+    fn from(_: tokio::net::unix::SocketAddr) -> Self {
+        Self::Local
+    }
+}

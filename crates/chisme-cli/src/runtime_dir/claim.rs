@@ -1,0 +1,131 @@
+//! Claims a node name in the runtime directory, and creates the control socket. A second agent of that name is rejected here.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, bail};
+use chisme::NodeName;
+
+use super::directory::RuntimeDir;
+use super::node_file::{NodeFile, read_node, replace_file};
+
+/// The maximum length of the path of a Unix socket in bytes, on the system with the lowest limit.
+pub(super) const MAX_SOCKET_PATH: usize = 103;
+
+/// The exclusive right to run an agent of one name in one directory. Removes the agent's files on
+/// drop.
+#[derive(Debug)]
+pub(crate) struct Claim {
+    pub(super) json: PathBuf,
+    pub(super) socket: PathBuf,
+}
+
+impl Claim {
+    /// Writes the description of this agent.
+    pub(crate) fn publish(&self, mut node: NodeFile) -> anyhow::Result<()> {
+        node.socket = self.socket.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        replace_file(&self.json, &serde_json::to_vec(&node)?)
+            .with_context(|| format!("cannot write {}", self.json.display()))
+    }
+
+    /// Returns whether the socket is there, in this directory.
+    pub(crate) fn is_in(&self, dir: &RuntimeDir) -> bool {
+        self.socket.parent() == Some(&dir.path) && self.socket.exists()
+    }
+
+    /// Returns whether others find the description of this agent.
+    pub(crate) fn is_described(&self) -> bool {
+        self.json.exists()
+    }
+
+    /// Returns the path of the control socket.
+    pub(crate) fn socket(&self) -> &Path {
+        &self.socket
+    }
+
+    /// Returns the path of the file for the next agent with this name.
+    pub(crate) fn saved(&self) -> PathBuf {
+        self.json.with_extension("saved")
+    }
+
+    fn remove_files(&self) {
+        // They may be missing: an agent that is starting has no JSON file yet.
+        _ = fs::remove_file(&self.json);
+        _ = fs::remove_file(&self.socket);
+    }
+}
+
+impl Drop for Claim {
+    fn drop(&mut self) {
+        self.remove_files();
+    }
+}
+
+pub(super) fn answers(socket: &Path) -> bool {
+    UnixStream::connect(socket).is_ok()
+}
+
+/// FNV-1a with 64 bits. It is the same in all builds, unlike the hash of the standard library.
+fn fnv(bytes: &[u8]) -> u64 {
+    let mut hash: u64 = 0xcbf2_9ce4_8422_2325;
+    for byte in bytes {
+        hash = (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
+    }
+    hash
+}
+
+impl RuntimeDir {
+    /// Creates the control socket of `name`, with mode 0600.
+    ///
+    /// # Errors
+    /// If an agent of that name already runs here, or the socket cannot be created.
+    pub(crate) fn claim(&self, name: &NodeName) -> anyhow::Result<(Claim, UnixListener)> {
+        let stem = self.stem(name.as_str())?;
+        let claim = Claim {
+            json: self.path.join(format!("{stem}.json")),
+            socket: self.path.join(format!("{stem}.sock")),
+        };
+        let lock = self.lock()?;
+        if answers(&claim.socket) {
+            let pid = match read_node(&claim.json) {
+                Some(node) => format!(", pid {}", node.pid),
+                None => String::new(),
+            };
+            // The files belong to the other agent: do not remove them.
+            std::mem::forget(claim);
+            bail!(
+                "{name} already runs on this host{pid}: choose another name, or another \
+                 --runtime-dir for another cluster"
+            );
+        }
+        claim.remove_files();
+        let listener = UnixListener::bind(&claim.socket).with_context(|| {
+            format!("cannot make the control socket {}", claim.socket.display())
+        })?;
+        fs::set_permissions(&claim.socket, Permissions::from_mode(0o600))?;
+        drop(lock);
+        Ok((claim, listener))
+    }
+
+    /// Returns the file name for an agent without its extension: the name itself, or a hash of it
+    /// if the path would be too long.
+    fn stem(&self, name: &str) -> anyhow::Result<String> {
+        let room = MAX_SOCKET_PATH.saturating_sub(self.path.as_os_str().len() + "/.json".len());
+        if name.len() <= room {
+            return Ok(name.to_owned());
+        }
+        let hashed = format!("~{:016x}", fnv(name.as_bytes()));
+        if hashed.len() > room {
+            bail!(
+                "the runtime directory {} is too long for a socket in it ({} bytes, at most {}); \
+                 choose another by --runtime-dir or CHISME_RUNTIME_DIR",
+                self.path.display(),
+                self.path.as_os_str().len(),
+                MAX_SOCKET_PATH - hashed.len() - "/.json".len()
+            );
+        }
+        Ok(hashed)
+    }
+}

@@ -1,0 +1,61 @@
+//! Words the error "no agent runs here", with a hint if an agent runs in another directory.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+use rustix::process::getuid;
+
+use super::location::{self, SYSTEM_DIR};
+use crate::process::home_dir::tilde;
+
+pub(super) fn nobody_in(path: &Path) -> String {
+    let nobody = format!("no agent runs here (looked in {})", tilde(path));
+    let plain = format!("{nobody}; start one with `chisme agent`");
+    if path != location::existing_default().unwrap_or_else(location::preferred) {
+        return plain;
+    }
+    // Everybody can read this list of the kernel, but not the directories of other users.
+    let sockets = fs::read("/proc/net/unix").unwrap_or_default();
+    let sockets = String::from_utf8_lossy(&sockets);
+    let Some((user, dir)) = agent_elsewhere(&sockets, path) else { return plain };
+    // Any user can put a socket into a directory that is named after somebody else.
+    if dir != SYSTEM_DIR && fs::symlink_metadata(dir).is_ok_and(|found| found.uid() != user) {
+        return plain;
+    }
+    let (whose, sudo) = match user {
+        _ if user == getuid().as_raw() => ("this user".to_owned(), String::new()),
+        0 => ("root".to_owned(), "sudo ".to_owned()),
+        _ => (format!("user {user}"), format!("sudo -u '#{user}' ")),
+    };
+    format!(
+        "{nobody}; {whose} runs one elsewhere: ask it by `{sudo}chisme --runtime-dir {dir} members`, or start another with `chisme agent`"
+    )
+}
+
+/// Returns the user and the directory of an agent that runs in another default directory than `path`. `sockets` is the
+/// content of `/proc/net/unix`.
+pub(super) fn agent_elsewhere<'a>(sockets: &'a str, path: &Path) -> Option<(u32, &'a str)> {
+    for line in sockets.lines() {
+        let Some(start) = line.find('/') else { continue };
+        let Some((dir, name)) = line[start..].rsplit_once('/') else { continue };
+        if !name.ends_with(".sock") || Path::new(dir) == path {
+            continue;
+        }
+        if let Some(user) = user_of(dir) {
+            return Some((user, dir));
+        }
+    }
+    None
+}
+
+/// Returns the user whose agents use this directory by default. For the agent that systemd runs, returns root, who can ask it.
+fn user_of(dir: &str) -> Option<u32> {
+    if dir == SYSTEM_DIR {
+        return Some(0);
+    }
+    if let Some(name) = dir.strip_prefix("/tmp/") {
+        return location::user_in_name(name);
+    }
+    dir.strip_prefix("/run/user/")?.strip_suffix("/chisme")?.parse().ok()
+}

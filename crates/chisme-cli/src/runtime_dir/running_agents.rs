@@ -1,0 +1,121 @@
+//! Lists the agents that run in the runtime directory, selects one for a command, and removes the files of dead ones.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::bail;
+use chisme_terminal::UsageError;
+use rustix::io::Errno;
+use rustix::process::{Pid, test_kill_process};
+
+use super::claim::{Claim, answers};
+use super::directory::RuntimeDir;
+use super::no_agent_hint::nobody_in;
+use super::node_file::{NodeFile, read_node};
+
+/// The maximum number of agents that are read from the directory.
+const MAX_NODES: usize = 1024;
+
+fn names(nodes: &[NodeFile]) -> String {
+    let names: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
+    names.join(", ")
+}
+
+fn process_lives(pid: u32) -> bool {
+    let Some(pid) = i32::try_from(pid).ok().and_then(Pid::from_raw) else { return false };
+    // A process of another user lives, too, although it must not be signalled.
+    test_kill_process(pid) != Err(Errno::SRCH)
+}
+
+impl RuntimeDir {
+    /// Returns all running agents, sorted by name. Removes the files of dead ones.
+    pub(crate) fn nodes(&self) -> Vec<NodeFile> {
+        let mut nodes = Vec::new();
+        for node in self.node_files() {
+            if answers(&self.path.join(&node.socket)) {
+                nodes.push(node);
+            } else {
+                self.clean(&node);
+            }
+        }
+        nodes.sort_by(|a, b| a.name.cmp(&b.name));
+        nodes
+    }
+
+    /// Returns whether the agent of `node` seems to run. The check of its process is one system
+    /// call, which is cheaper than a connection. Only if no such process is found, this connects to
+    /// the socket, because the agent may run in another PID namespace.
+    pub(crate) fn seems_live(&self, node: &NodeFile) -> bool {
+        let live = process_lives(node.pid) || answers(&self.path.join(&node.socket));
+        if !live {
+            self.clean(node);
+        }
+        live
+    }
+
+    /// Returns an agent of another cluster that has its cookie from the same file.
+    pub(crate) fn other_user_of(&self, cookie_file: &Path, cluster: &str) -> Option<NodeFile> {
+        for node in self.node_files() {
+            let has_same_file = node.cookie_file.as_deref() == Some(cookie_file);
+            if has_same_file && node.cluster != cluster && self.seems_live(&node) {
+                return Some(node);
+            }
+        }
+        None
+    }
+
+    /// Removes the files of a dead agent.
+    fn clean(&self, node: &NodeFile) {
+        let socket = self.path.join(&node.socket);
+        if let Ok(_lock) = self.lock() {
+            // A new agent may have claimed the name in the meantime.
+            if !answers(&socket) {
+                drop(Claim { json: socket.with_extension("json"), socket });
+            }
+        }
+    }
+
+    /// Returns the descriptions of all agents, including dead ones.
+    pub(crate) fn node_files(&self) -> Vec<NodeFile> {
+        let Ok(entries) = fs::read_dir(&self.path) else { return Vec::new() };
+        let mut nodes = Vec::new();
+        for entry in entries.flatten() {
+            let path = entry.path();
+            let is_description = path.extension().is_some_and(|extension| extension == "json");
+            if is_description && nodes.len() < MAX_NODES {
+                nodes.extend(read_node(&path));
+            }
+        }
+        nodes
+    }
+
+    /// Returns the control socket of the agent `wanted` (`node1` or `node1@host`), or of the only
+    /// agent.
+    ///
+    /// # Errors
+    /// If no agent matches, or several do. The error lists the choices.
+    pub(crate) fn select(&self, wanted: Option<&str>) -> anyhow::Result<PathBuf> {
+        let all = self.nodes();
+        if all.is_empty() {
+            bail!(nobody_in(&self.path));
+        }
+        let mut chosen = all.clone();
+        if let Some(wanted) = wanted {
+            chosen
+                .retain(|node| node.name == wanted || node.name.split('@').next() == Some(wanted));
+        }
+        let error = match chosen.as_slice() {
+            [node] => return Ok(self.path.join(&node.socket)),
+            [] => format!(
+                "no agent {:?} runs here; running: {}",
+                wanted.unwrap_or_default(),
+                names(&all)
+            ),
+            several => format!(
+                "several agents run here: choose one of {} by --node NAME or CHISME_NODE",
+                names(several)
+            ),
+        };
+        Err(UsageError::new(error).into())
+    }
+}
