@@ -13,9 +13,9 @@ use crate::api::services::StatusChange;
 use crate::client::commands::{
     connect, events, keys, members, messages, ping, run, services, status, tags, wait, watch,
 };
-use crate::client::connection::client;
+use crate::client::connection::find_agent;
 use crate::client::exit_status::changed;
-use crate::config::cookie::generate::make;
+use crate::config::cookie::generate::generate;
 use crate::config::flags::{self, Cli, Command, KeysCommand, ServicesCommand, TagsCommand, Target};
 use crate::config::settings::origin::Sources;
 use crate::daemon::{check_config, start};
@@ -35,7 +35,7 @@ pub fn main() -> ExitCode {
     let Cli { target, command } =
         Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     if matches!(command, Command::Agent(_))
-        && let Some(status) = pid1::run_child_of_process_1()
+        && let Some(status) = pid1::run_as_init()
     {
         return status;
     }
@@ -50,9 +50,11 @@ fn dispatch(command: Command, target: &Target, words: &[OsString]) -> anyhow::Re
         Command::Guard { parent, becomes: true, command } => {
             supervisor::become_program(parent, &command)
         }
-        Command::Guard { parent, becomes: false, command } => supervisor::guard(parent, &command),
+        Command::Guard { parent, becomes: false, command } => {
+            supervisor::supervise(parent, &command)
+        }
         Command::Cookie { output } => {
-            let path = make(output)?;
+            let path = generate(output)?;
             out(&format!("{}\n", path.display()))?;
             Ok(ExitCode::SUCCESS)
         }
@@ -71,12 +73,12 @@ fn dispatch(command: Command, target: &Target, words: &[OsString]) -> anyhow::Re
         command => tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()?
-            .block_on(ask(command, target)),
+            .block_on(run_client_command(command, target)),
     }
 }
 
 /// Runs a command that queries a running agent.
-async fn ask(command: Command, target: &Target) -> anyhow::Result<ExitCode> {
+async fn run_client_command(command: Command, target: &Target) -> anyhow::Result<ExitCode> {
     // These also work before there is an agent.
     match command {
         Command::Run(args) => return run::run(&args, target).await,
@@ -86,7 +88,7 @@ async fn ask(command: Command, target: &Target) -> anyhow::Result<ExitCode> {
         }
         _ => {}
     }
-    let agent = client(target)?;
+    let agent = find_agent(target)?;
     match command {
         Command::Connect { peer } => connect::connect(&agent, &peer).await,
         Command::Nodes => members::nodes(&agent).await,

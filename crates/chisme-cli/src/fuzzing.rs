@@ -9,10 +9,10 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
 
-use crate::agent::event_log::Timeline;
-use crate::agent::message_log::RecentMessages;
+use crate::agent::event_log::EventLog;
+use crate::agent::message_log::MessageLog;
 use crate::agent::metrics::Metrics;
-use crate::agent::registry::Services;
+use crate::agent::registry::Registry;
 use crate::agent::state::AgentState;
 use crate::agent::store::Store;
 pub use crate::dns::fuzzing::NameServer;
@@ -102,9 +102,9 @@ async fn start_node() -> Arc<AgentState> {
         .expect("valid settings");
     Arc::new(AgentState {
         metrics: Metrics::default(),
-        services: Services::new(cluster.clone(), Store::default()),
-        timeline: Timeline::new(&cluster),
-        messages: RecentMessages::follow(&cluster),
+        services: Registry::new(cluster.clone(), Store::default()),
+        event_log: EventLog::new(&cluster),
+        messages: MessageLog::follow(&cluster),
         cluster,
         cluster_name: "default".to_owned(),
         started: Instant::now(),

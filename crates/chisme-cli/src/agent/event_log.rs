@@ -11,7 +11,7 @@ use chisme::{Cluster, Event};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
-use super::member_diff::View;
+use super::member_diff::MemberDiff;
 use super::notices;
 use crate::api::events::{EventKind, EventLine};
 use crate::api::time::unix_nanos;
@@ -20,7 +20,7 @@ use crate::api::time::unix_nanos;
 const MAX_EVENTS: usize = 1024;
 
 /// The events, and the view that they have led to.
-pub(crate) struct Timeline {
+pub(crate) struct EventLog {
     node: String,
     session: String,
     state: Mutex<State>,
@@ -30,15 +30,15 @@ pub(crate) struct Timeline {
 
 #[derive(Default)]
 struct State {
-    view: View,
+    view: MemberDiff,
     events: VecDeque<EventLine>,
     /// The number of the last event.
     last: u64,
     has_ended: bool,
 }
 
-impl Timeline {
-    /// Returns an empty timeline for the node.
+impl EventLog {
+    /// Returns an empty event log for the node.
     pub(crate) fn new(cluster: &Cluster) -> Arc<Self> {
         Arc::new(Self {
             node: cluster.name().to_string(),
@@ -93,20 +93,20 @@ impl Timeline {
 
     /// Returns a reader that continues after the event with this id. Without an id, or if the events after it are not
     /// known any more, the reader starts with the present view.
-    pub(crate) fn follow(self: &Arc<Self>, after: Option<&str>) -> Reader {
+    pub(crate) fn follow(self: &Arc<Self>, after: Option<&str>) -> EventReader {
         self.read_after(after.and_then(|id| self.number(id)))
     }
 
     /// Returns a reader that starts with up to `count` past events.
-    pub(crate) fn replay(self: &Arc<Self>, count: usize) -> Reader {
+    pub(crate) fn replay(self: &Arc<Self>, count: usize) -> EventReader {
         let state = self.lock();
         let known = state.last - state.events.len().min(count) as u64;
         drop(state);
         self.read_after(Some(known))
     }
 
-    fn read_after(self: &Arc<Self>, known: Option<u64>) -> Reader {
-        Reader { timeline: Arc::clone(self), known, added: self.added.subscribe() }
+    fn read_after(self: &Arc<Self>, known: Option<u64>) -> EventReader {
+        EventReader { event_log: Arc::clone(self), known, added: self.added.subscribe() }
     }
 
     fn line(
@@ -151,23 +151,23 @@ impl State {
 }
 
 /// The position of one client.
-pub(crate) struct Reader {
-    timeline: Arc<Timeline>,
+pub(crate) struct EventReader {
+    event_log: Arc<EventLog>,
     /// The number of the last event that the client knows.
     known: Option<u64>,
     added: watch::Receiver<()>,
 }
 
-impl Reader {
+impl EventReader {
     /// Returns the next event and its id. None after the node has stopped. Cancel safe.
     pub(crate) async fn next(&mut self) -> Option<(String, EventLine)> {
         loop {
             self.added.borrow_and_update();
-            // Read first, because another thread may add the last event and end the timeline in between.
-            let has_ended = self.timeline.lock().has_ended;
+            // Read first, because another thread may add the last event and end the log in between.
+            let has_ended = self.event_log.lock().has_ended;
             if let Some((number, line)) = self.next_known() {
                 self.known = Some(number);
-                return Some((self.timeline.id(number), line));
+                return Some((self.event_log.id(number), line));
             }
             if has_ended {
                 return None;
@@ -178,7 +178,7 @@ impl Reader {
 
     /// Returns the number and the line of the next event. None if the client knows all.
     fn next_known(&self) -> Option<(u64, EventLine)> {
-        let state = self.timeline.lock();
+        let state = self.event_log.lock();
         if self.known == Some(state.last) {
             return None;
         }
@@ -191,12 +191,12 @@ impl Reader {
             let place = usize::try_from(next - oldest).expect("below MAX_EVENTS");
             return Some((next, state.events[place].clone()));
         }
-        let mut names = self.timeline.node.clone();
+        let mut names = self.event_log.node.clone();
         for name in state.view.names() {
             names += &format!(" {name}");
         }
         let now = SystemTime::now();
-        let line = self.timeline.line(now, EventKind::Snapshot, None, state.view.n(), names);
+        let line = self.event_log.line(now, EventKind::Snapshot, None, state.view.n(), names);
         Some((state.last, line))
     }
 }
@@ -207,8 +207,8 @@ mod tests {
 
     use super::*;
 
-    fn timeline() -> Arc<Timeline> {
-        Arc::new(Timeline {
+    fn event_log() -> Arc<EventLog> {
+        Arc::new(EventLog {
             node: "n1@a".to_owned(),
             session: "5e55".to_owned(),
             state: Mutex::default(),
@@ -216,42 +216,42 @@ mod tests {
         })
     }
 
-    fn flap(timeline: &Timeline, times: u64) {
+    fn flap(event_log: &EventLog, times: u64) {
         let mut member = Member::started("n2@a", 1);
         for _ in 0..times {
-            timeline.add(&Event::Up(member.clone()), SystemTime::now());
+            event_log.add(&Event::Up(member.clone()), SystemTime::now());
             member.state = MemberState::Down;
-            timeline.add(&Event::Down(member.clone()), SystemTime::now());
+            event_log.add(&Event::Down(member.clone()), SystemTime::now());
             member.state = MemberState::Alive;
         }
     }
 
     #[tokio::test]
     async fn reader_continues_after_its_last_event() {
-        let timeline = timeline();
-        let mut reader = timeline.follow(None);
+        let event_log = event_log();
+        let mut reader = event_log.follow(None);
         let (first, line) = reader.next().await.expect("it runs");
         assert_eq!((first.as_str(), line.event), ("5e55-0", EventKind::Snapshot));
-        flap(&timeline, 1);
+        flap(&event_log, 1);
         let (id, line) = reader.next().await.expect("it runs");
         assert_eq!((id.as_str(), line.event), ("5e55-1", EventKind::Up));
-        let (id, line) = timeline.follow(Some(&id)).next().await.expect("it runs");
+        let (id, line) = event_log.follow(Some(&id)).next().await.expect("it runs");
         assert_eq!((id.as_str(), line.event), ("5e55-2", EventKind::Down));
-        let (id, line) = timeline.replay(60).next().await.expect("it runs");
+        let (id, line) = event_log.replay(60).next().await.expect("it runs");
         assert_eq!((id.as_str(), line.event), ("5e55-1", EventKind::Up));
     }
 
     #[tokio::test]
     async fn unknown_position_starts_with_present_view() {
-        let timeline = timeline();
-        flap(&timeline, MAX_EVENTS as u64);
+        let event_log = event_log();
+        flap(&event_log, MAX_EVENTS as u64);
         let last = 2 * MAX_EVENTS as u64;
         for known in ["5e55-1", "5e55-999999", "5e55-18446744073709551615", "0123-5", "nonsense"] {
-            let (id, line) = timeline.follow(Some(known)).next().await.expect("it runs");
+            let (id, line) = event_log.follow(Some(known)).next().await.expect("it runs");
             assert_eq!((id, line.event), (format!("5e55-{last}"), EventKind::Snapshot), "{known}");
         }
         let oldest = format!("5e55-{}", last - MAX_EVENTS as u64);
-        let (_, line) = timeline.follow(Some(&oldest)).next().await.expect("it runs");
+        let (_, line) = event_log.follow(Some(&oldest)).next().await.expect("it runs");
         assert_eq!(line.event, EventKind::Up);
     }
 }

@@ -1,6 +1,6 @@
-//! The view as a reader of the event lines knows it: which members are up, and what each event changes.
+//! Turns the events of the node into member changes, by comparing them with what the event log has reported.
 //!
-//! A reader that has lost events gets a snapshot next. [`View`] reports the difference as the changes that were lost. Events
+//! A reader that has lost events gets a snapshot next. [`MemberDiff`] reports the difference as the changes that were lost. Events
 //! that the snapshot already contains change nothing.
 
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ use crate::api::events::EventKind;
 
 /// The other members that are up, as last reported to the reader.
 #[derive(Debug, Default)]
-pub(crate) struct View {
+pub(crate) struct MemberDiff {
     up: BTreeMap<NodeName, Member>,
 }
 
@@ -27,7 +27,7 @@ pub(crate) struct Change {
     pub(crate) n: usize,
 }
 
-impl View {
+impl MemberDiff {
     /// Returns the number of members that are up, including this node.
     pub(crate) fn n(&self) -> usize {
         self.up.len() + 1
@@ -142,7 +142,7 @@ mod tests {
 
     #[test]
     fn up_alternates_with_down_or_left() {
-        let mut view = View::default();
+        let mut view = MemberDiff::default();
         let a = member("a@x", 1, MemberState::Alive);
         assert_eq!(said(&view.apply(&Event::Up(a.clone()))), ["up a 2"]);
         assert_eq!(said(&view.apply(&Event::Up(a.clone()))), [""; 0], "told already");
@@ -160,7 +160,7 @@ mod tests {
 
     #[test]
     fn busy_follows_suspect() {
-        let mut view = View::default();
+        let mut view = MemberDiff::default();
         let mut member = Member::started("a@x", 1);
         assert_eq!(said(&view.apply(&Event::Up(member.clone()))), ["up a 2"]);
         member.state = MemberState::Suspect;
@@ -174,7 +174,7 @@ mod tests {
 
     #[test]
     fn end_of_older_session_is_ignored() {
-        let mut view = View::default();
+        let mut view = MemberDiff::default();
         view.apply(&Event::Up(member("a@x", 2, MemberState::Alive)));
         let down = Event::Down(member("a@x", 1, MemberState::Down));
         assert_eq!(said(&view.apply(&down)), [""; 0]);
@@ -184,7 +184,7 @@ mod tests {
 
     #[test]
     fn snapshot_after_lost_events_gives_difference() {
-        let mut view = View::default();
+        let mut view = MemberDiff::default();
         for name in ["a@x", "b@x", "c@x"] {
             view.apply(&Event::Up(Member::started(name, 1)));
         }

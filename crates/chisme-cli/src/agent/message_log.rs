@@ -17,7 +17,7 @@ const MAX_MESSAGES: usize = 1024;
 const MAX_BYTES: usize = 1024 * 1024;
 
 /// The last messages of all topics.
-pub(crate) struct RecentMessages {
+pub(crate) struct MessageLog {
     session: String,
     state: Mutex<State>,
     /// Wakes the readers after each message.
@@ -35,7 +35,7 @@ struct State {
     has_ended: bool,
 }
 
-impl RecentMessages {
+impl MessageLog {
     /// Follows the messages of a node until it stops.
     pub(crate) fn follow(cluster: &Cluster) -> Arc<Self> {
         let session = cluster.snapshot().local().session.to_string();
@@ -114,7 +114,7 @@ impl RecentMessages {
 
 /// The position of one client.
 pub(crate) struct MessageReader {
-    recent: Arc<RecentMessages>,
+    recent: Arc<MessageLog>,
     topic: String,
     /// Lines that the client gets first: the latest message of the topic, or that messages are missing.
     first: VecDeque<MessageLine>,
@@ -209,7 +209,7 @@ mod tests {
 
     #[tokio::test]
     async fn reader_continues_after_its_last_message() {
-        let recent = Arc::new(RecentMessages::new("5e55".to_owned()));
+        let recent = Arc::new(MessageLog::new("5e55".to_owned()));
         recent.add(&missed("a@h"));
         let mut reader = recent.read("cache".to_owned(), None);
         recent.add(&missed("b@h"));
@@ -222,7 +222,7 @@ mod tests {
 
     #[tokio::test]
     async fn unknown_position_starts_with_missed() {
-        let recent = Arc::new(RecentMessages::new("5e55".to_owned()));
+        let recent = Arc::new(MessageLog::new("5e55".to_owned()));
         for _ in 0..=MAX_MESSAGES {
             recent.add(&missed("a@h"));
         }

@@ -13,7 +13,7 @@ use metrics::{
 use parking_lot::Mutex;
 
 /// The upper limits of the buckets of each histogram. All our histograms are about round trips, in seconds.
-const LIMITS: [f64; 7] = [0.000_1, 0.000_5, 0.002, 0.01, 0.05, 0.2, 1.0];
+const BUCKET_LIMITS: [f64; 7] = [0.000_1, 0.000_5, 0.002, 0.01, 0.05, 0.2, 1.0];
 
 /// All metrics that were reported. Clones share them.
 #[derive(Clone, Debug, Default)]
@@ -37,7 +37,7 @@ enum Series {
 #[derive(Clone, Debug, Default)]
 struct Buckets {
     /// How many samples are in each bucket. The last bucket has no limit.
-    counts: [u64; LIMITS.len() + 1],
+    counts: [u64; BUCKET_LIMITS.len() + 1],
     sum: f64,
 }
 
@@ -47,7 +47,7 @@ struct Samples(Arc<Mutex<Buckets>>);
 
 impl HistogramFn for Samples {
     fn record(&self, value: f64) {
-        let bucket = LIMITS.partition_point(|limit| *limit < value);
+        let bucket = BUCKET_LIMITS.partition_point(|limit| *limit < value);
         let mut buckets = self.0.lock();
         buckets.counts[bucket] += 1;
         buckets.sum += value;
@@ -163,7 +163,7 @@ impl Buckets {
         let mut count = 0;
         for (bucket, samples) in self.counts.iter().enumerate() {
             count += samples;
-            let limit = LIMITS.get(bucket).map_or("+Inf".to_owned(), f64::to_string);
+            let limit = BUCKET_LIMITS.get(bucket).map_or("+Inf".to_owned(), f64::to_string);
             writeln!(text, "{name}_bucket{{{labels}{separator}le=\"{limit}\"}} {count}")?;
         }
         writeln!(text, "{name}_sum{braces} {}", self.sum)?;

@@ -13,16 +13,17 @@ use crate::api::time::rfc3339;
 const MAX_NOTICES_PER_KIND: usize = 8;
 
 /// How long rejected datagrams of a misconfigured node count as a current problem.
-const RECENT: Duration = Duration::from_secs(60);
+const MISMATCH_WINDOW: Duration = Duration::from_secs(60);
 
 /// The text for a node that may be cut off.
-const CUT_OFF: &str = "members are missing, and no member answers this node: it may be cut off";
+const CUT_OFF_TEXT: &str =
+    "members are missing, and no member answers this node: it may be cut off";
 
 /// Returns what is wrong with the agent at this moment, as text for the operator.
 pub(super) fn problems(report: &StatusReport) -> Vec<String> {
     let mut problems = Vec::new();
     if report.health.is_cut_off {
-        problems.push(CUT_OFF.to_owned());
+        problems.push(CUT_OFF_TEXT.to_owned());
     }
     if report.health.is_refused {
         problems.push("the cluster refuses this node: the latest notice has the reason".to_owned());
@@ -105,7 +106,7 @@ impl Notices {
     pub(crate) fn mismatches(&self, now: SystemTime) -> Vec<String> {
         let mut texts = Vec::new();
         for entry in &self.entries {
-            let is_recent = now.duration_since(entry.at).is_ok_and(|age| age < RECENT);
+            let is_recent = now.duration_since(entry.at).is_ok_and(|age| age < MISMATCH_WINDOW);
             if is_recent && entry.described.is_mismatch {
                 texts.push(entry.described.text.clone());
             }
@@ -133,7 +134,7 @@ pub(crate) fn describe(event: &Event) -> Option<Described> {
     let mut count = 1;
     let mut is_mismatch = false;
     let (kind, text) = match event {
-        Event::CutOff => (EventKind::CutOff, CUT_OFF.to_owned()),
+        Event::CutOff => (EventKind::CutOff, CUT_OFF_TEXT.to_owned()),
         Event::Reconnected => {
             (EventKind::Reconnected, "a member answers this node again".to_owned())
         }

@@ -16,8 +16,8 @@ use tokio::sync::{Mutex, watch};
 use tokio::time::sleep_until;
 
 use super::checks::schedule;
-use super::store::{SavedService, Store};
-use super::supervised_service::Supervised;
+use super::store::{Store, StoredService};
+use super::supervised_service::SupervisedService;
 use super::timeout::within;
 use crate::api::services::Offer;
 use crate::config::settings::Settings;
@@ -26,10 +26,10 @@ use crate::config::settings::Settings;
 pub(crate) const FAILURE_KEY: &str = "check";
 
 /// The services of the agent's node.
-pub(crate) struct Services {
+pub(crate) struct Registry {
     cluster: Cluster,
     /// Those with a lease or a check, by name. The others are only in the record of the node.
-    supervised: Mutex<BTreeMap<String, Supervised>>,
+    supervised: Mutex<BTreeMap<String, SupervisedService>>,
     store: parking_lot::Mutex<Store>,
     /// Where leases and checks run, whichever thread registers them.
     runtime: Handle,
@@ -61,7 +61,7 @@ pub(crate) enum ServiceError {
     Change(#[from] ChangeError),
 }
 
-impl Services {
+impl Registry {
     /// Returns the services of a node. Their leases and checks run on the current runtime. `store` is for the next start of
     /// the agent.
     pub(crate) fn new(cluster: Cluster, store: Store) -> Arc<Self> {
@@ -78,7 +78,7 @@ impl Services {
         self.save_with(&*self.supervised.lock().await);
     }
 
-    fn save_with(&self, supervised: &BTreeMap<String, Supervised>) {
+    fn save_with(&self, supervised: &BTreeMap<String, SupervisedService>) {
         let mut saved = BTreeMap::new();
         for (name, service) in supervised {
             saved.insert(name.clone(), service.saved());
@@ -88,7 +88,7 @@ impl Services {
     }
 
     /// The runtime directory is at another place.
-    pub(crate) fn move_saved(&self, path: PathBuf) {
+    pub(crate) fn move_store(&self, path: PathBuf) {
         self.store.lock().move_to(path);
     }
 
@@ -103,11 +103,11 @@ impl Services {
     pub(crate) async fn restore(
         self: &Arc<Self>,
         name: &str,
-        saved: SavedService,
+        saved: StoredService,
     ) -> Result<(), ChangeError> {
         let ttl = saved.offer.ttl;
         let offered_by = saved.owners.first().map_or("", String::as_str);
-        let mut service = Supervised::new(name, saved.offer, offered_by);
+        let mut service = SupervisedService::new(name, saved.offer, offered_by);
         service.set_status(saved.status);
         service.has_worked = saved.has_worked;
         service.failure = saved.failure;
@@ -140,7 +140,7 @@ impl Services {
             return Err(ServiceError::Permanent(name.to_owned()));
         }
         let ttl = offer.ttl;
-        let mut new = Supervised::new(name, offer, owner);
+        let mut new = SupervisedService::new(name, offer, owner);
         // A service that runs stays so until the new check has spoken.
         new.has_worked = is_registered;
         if let Some(known) = supervised.get_mut(name) {
@@ -177,7 +177,7 @@ impl Services {
     ) -> Result<(), ChangeError> {
         let mut supervised = self.supervised.lock().await;
         let present = self.cluster.record().services.get(name).map(|service| service.status);
-        let mut new = Supervised::new(name, offer, "");
+        let mut new = SupervisedService::new(name, offer, "");
         // A service that runs stays so until the new check has spoken.
         new.has_worked = present.is_some();
         if let Some(known) = supervised.get(name) {
@@ -195,12 +195,12 @@ impl Services {
         Ok(())
     }
 
-    /// Publishes a service, and starts to look after it. Call [`Supervised::renew`] before if it has a lease.
+    /// Publishes a service, and starts to look after it. Call [`SupervisedService::renew`] before if it has a lease.
     async fn supervise(
         self: &Arc<Self>,
         name: &str,
-        mut new: Supervised,
-        supervised: &mut BTreeMap<String, Supervised>,
+        mut new: SupervisedService,
+        supervised: &mut BTreeMap<String, SupervisedService>,
     ) -> Result<(), ChangeError> {
         self.publish(&new).await?;
         supervised.remove(name);
@@ -334,7 +334,7 @@ impl Services {
     }
 
     /// Publishes a service, and why its check fails.
-    async fn publish(&self, service: &Supervised) -> Result<(), ChangeError> {
+    async fn publish(&self, service: &SupervisedService) -> Result<(), ChangeError> {
         let published = service.published();
         if let Some(failure) = service.failure() {
             let mut explained = published.clone();
@@ -349,7 +349,7 @@ impl Services {
 }
 
 /// Deregisters a service when its last lease has expired.
-async fn expire(services: Weak<Services>, name: String, mut expiry: watch::Receiver<Instant>) {
+async fn expire(services: Weak<Registry>, name: String, mut expiry: watch::Receiver<Instant>) {
     loop {
         let remaining = expiry.borrow_and_update().saturating_duration_since(Instant::now());
         if within(remaining, expiry.changed()).await.is_none() {

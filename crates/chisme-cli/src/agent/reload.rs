@@ -16,7 +16,7 @@ use crate::config::cookie::save::CookieFile;
 use crate::config::settings::Settings;
 
 /// If a file has not changed for this time, nobody is writing it any more.
-const WRITTEN_AFTER: Duration = Duration::from_millis(300);
+const FILE_SETTLE_TIME: Duration = Duration::from_millis(300);
 
 /// How often the age of a file is checked. One that changes for longer is read as it is: a reload is refused if it is
 /// incomplete.
@@ -40,7 +40,7 @@ impl Reloader {
         Self { settings, cookies, dir_changes }
     }
 
-    /// Applies the settings of [`RELOADED`](crate::config::flags::RELOADED), and the tags and services of the file. If anything is
+    /// Applies the settings of [`RELOADABLE_SETTINGS`](crate::config::flags::RELOADABLE_SETTINGS), and the tags and services of the file. If anything is
     /// invalid, nothing changes and the error is logged.
     pub(crate) async fn reload(&mut self, state: &AgentState) {
         for path in self.settings.files() {
@@ -196,7 +196,7 @@ async fn until_written(path: &Path) {
         };
         // A time in the future is no reason to wait.
         let Ok(age) = modified.elapsed() else { return };
-        let Some(rest) = WRITTEN_AFTER.checked_sub(age) else { return };
+        let Some(rest) = FILE_SETTLE_TIME.checked_sub(age) else { return };
         tokio::time::sleep(rest).await;
     }
 }

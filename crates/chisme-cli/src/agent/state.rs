@@ -7,11 +7,11 @@ use std::time::{Instant, SystemTime};
 use chisme::{Cluster, KeyId, MemberState, Stopped};
 use parking_lot::Mutex;
 
-use super::event_log::Timeline;
-use super::message_log::RecentMessages;
+use super::event_log::EventLog;
+use super::message_log::MessageLog;
 use super::metrics::Metrics;
 use super::notices::{self, Notices};
-use super::registry::Services;
+use super::registry::Registry;
 use crate::api::status::{KeyRow, SeedRow, StatusReport};
 use crate::config::cookie::in_use::Cookies;
 use crate::config::cookie::save::CookieFile;
@@ -28,11 +28,11 @@ pub(crate) struct AgentState {
     /// The metrics of the process.
     pub(crate) metrics: Metrics,
     /// The services that other programs register.
-    pub(crate) services: Arc<Services>,
+    pub(crate) services: Arc<Registry>,
     /// The latest events.
-    pub(crate) timeline: Arc<Timeline>,
+    pub(crate) event_log: Arc<EventLog>,
     /// The last messages of members.
-    pub(crate) messages: Arc<RecentMessages>,
+    pub(crate) messages: Arc<MessageLog>,
     /// The notices for the operator.
     pub(crate) notices: Mutex<Notices>,
     /// The origins of the settings. A reload may change them.

@@ -1,4 +1,4 @@
-//! Saves the tags and services of the agent, so that they are as before when it has restarted.
+//! Persists the tags and services of the agent across a restart.
 //!
 //! A restart is like a reload of the configuration file that takes longer. The next agent keeps what was set at run time, and
 //! applies what has changed in the configuration file since. The saved file is in the runtime directory, which is empty when
@@ -21,14 +21,14 @@ use crate::runtime_dir::node_file::replace_file;
 
 /// The tags and services that an agent restores at its next start.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Saved {
+pub(crate) struct StoredState {
     /// The tags and services of the configuration file.
     file: Entries,
     /// Its services with a check.
     checked: BTreeMap<String, Offer>,
     /// The tags and services that the node published, without those in `supervised`.
     present: Entries,
-    supervised: BTreeMap<String, SavedService>,
+    supervised: BTreeMap<String, StoredService>,
 }
 
 /// Tags, and services without a lease or a check.
@@ -40,7 +40,7 @@ struct Entries {
 
 /// A service with a lease or a check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct SavedService {
+pub(crate) struct StoredService {
     pub(crate) offer: Offer,
     /// The status that somebody has set since the registration, or that of the offer.
     #[serde(with = "as_text")]
@@ -57,7 +57,7 @@ pub(crate) struct SavedService {
 #[derive(Debug, Default)]
 pub(crate) struct Store {
     path: PathBuf,
-    content: Saved,
+    content: StoredState,
     /// Whether `content` has changes of the configuration file that are not written.
     is_outdated: bool,
 }
@@ -80,7 +80,7 @@ impl Entries {
     }
 }
 
-impl Saved {
+impl StoredState {
     /// Returns the tags and services with which the node starts. `new_file` has those of the configuration file as it is now.
     pub(crate) fn record(&self, new_file: &Record) -> Record {
         let present = self.present.record();
@@ -92,13 +92,13 @@ impl Saved {
     }
 
     /// Returns the services with a lease or a check, to register when the node runs.
-    pub(crate) fn supervised(&self, settings: &Settings) -> BTreeMap<String, SavedService> {
+    pub(crate) fn supervised(&self, settings: &Settings) -> BTreeMap<String, StoredService> {
         let mut supervised = self.supervised.clone();
         for name in missing(&self.checked, &settings.checked) {
             supervised.remove(&name);
         }
         for (name, offer) in added_or_changed(&self.checked, &settings.checked) {
-            let mut service = SavedService::new(offer);
+            let mut service = StoredService::new(offer);
             // A service that works stays so until the new check has spoken.
             service.has_worked = self.present.services.contains_key(&name);
             if let Some(known) = supervised.remove(&name) {
@@ -116,7 +116,7 @@ impl Saved {
     }
 }
 
-impl SavedService {
+impl StoredService {
     /// Returns a service as it is before its first check.
     pub(crate) const fn new(offer: Offer) -> Self {
         let status = offer.status;
@@ -126,14 +126,14 @@ impl SavedService {
 
 impl Store {
     /// Reads what the last agent with this name has saved at `path`.
-    pub(crate) fn open(path: PathBuf, settings: &Settings) -> (Self, Saved) {
+    pub(crate) fn open(path: PathBuf, settings: &Settings) -> (Self, StoredState) {
         let saved = match fs::read(&path) {
             Ok(bytes) => serde_json::from_slice(&bytes).unwrap_or_else(|error| {
                 tracing::warn!("{} cannot be used: {error}", path.display());
-                Saved::default()
+                StoredState::default()
             }),
             // The first start, or nothing was set at run time.
-            Err(_) => Saved::default(),
+            Err(_) => StoredState::default(),
         };
         let mut store = Self { path, content: saved.clone(), is_outdated: false };
         store.set_file(settings);
@@ -158,7 +158,7 @@ impl Store {
     }
 
     /// Saves the record of the node. `supervised` has the services about which the agent knows more than the record.
-    pub(crate) fn save(&mut self, record: &Record, supervised: BTreeMap<String, SavedService>) {
+    pub(crate) fn save(&mut self, record: &Record, supervised: BTreeMap<String, StoredService>) {
         let mut present = Entries::of(record);
         present.services.retain(|name, _| !supervised.contains_key(name));
         let is_new = (&present, &supervised) != (&self.content.present, &self.content.supervised);
@@ -204,10 +204,13 @@ mod tests {
 
     /// Returns what the next agent starts with, if the node had `present`, and the file changes from `was` to `is`.
     fn restarted(was: &Record, is: &Record, present: &Record) -> Record {
-        let saved =
-            Saved { file: Entries::of(was), present: Entries::of(present), ..Saved::default() };
+        let saved = StoredState {
+            file: Entries::of(was),
+            present: Entries::of(present),
+            ..StoredState::default()
+        };
         let text = serde_json::to_vec(&saved).expect("a plain structure");
-        let saved: Saved = serde_json::from_slice(&text).expect("valid");
+        let saved: StoredState = serde_json::from_slice(&text).expect("valid");
         saved.record(is)
     }
 

@@ -7,17 +7,17 @@ use chisme::{Service, ServiceStatus};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::store::SavedService;
+use super::store::StoredService;
 use crate::api::services::Offer;
 
 /// A longer lease means this one. Later moments have no number.
-const LONGEST_LEASE: Duration = Duration::from_secs(365 * 24 * 3600);
+const MAX_LEASE: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// The maximum number of programs that keep one service registered. Further ones cannot drain or deregister it.
 const MAX_OWNERS: usize = 16;
 
 /// A service with a lease or a check.
-pub(super) struct Supervised {
+pub(super) struct SupervisedService {
     pub(super) offer: Offer,
     /// The service as its owner wants it.
     pub(super) wanted: Service,
@@ -39,7 +39,7 @@ pub(super) struct Supervised {
     pub(super) tasks: JoinSet<()>,
 }
 
-impl Supervised {
+impl SupervisedService {
     /// Returns a service that no check has tried yet, and that no lease keeps.
     pub(super) fn new(name: &str, offer: Offer, owner: &str) -> Self {
         Self {
@@ -81,7 +81,7 @@ impl Supervised {
         self.owners.retain(|_, expiry| *expiry > now);
         let is_known = self.owners.contains_key(owner);
         if let Some(ttl) = ttl {
-            let expiry = now + ttl.min(LONGEST_LEASE);
+            let expiry = now + ttl.min(MAX_LEASE);
             self.expiry.send_modify(|last| *last = expiry.max(*last));
             if is_known || self.owners.len() < MAX_OWNERS {
                 self.owners.insert(owner.to_owned(), expiry);
@@ -110,11 +110,11 @@ impl Supervised {
     }
 
     /// Describes the service for the next start of the agent.
-    pub(super) fn saved(&self) -> SavedService {
+    pub(super) fn saved(&self) -> StoredService {
         let mut owners: Vec<String> = self.owners.keys().cloned().collect();
         // The one that has made the offer comes first.
         owners.sort_by_key(|owner| *owner != self.offered_by);
-        SavedService {
+        StoredService {
             offer: self.offer.clone(),
             status: self.status_after_restart,
             has_worked: self.has_worked,

@@ -8,16 +8,16 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 /// The number of steps that a timeout is divided into. A stall of the agent uses up one step, however long it lasts.
-const STEPS: u32 = 10;
+const TIMEOUT_STEPS: u32 = 10;
 
 /// Waits for `work`. None if it takes longer than `timeout`.
 pub(crate) async fn within<T>(timeout: Duration, work: impl Future<Output = T>) -> Option<T> {
     tokio::pin!(work);
-    for _ in 0..STEPS {
+    for _ in 0..TIMEOUT_STEPS {
         tokio::select! {
             biased;
             result = &mut work => return Some(result),
-            () = sleep(timeout / STEPS) => {}
+            () = sleep(timeout / TIMEOUT_STEPS) => {}
         }
     }
     None

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 const MAX_CHECK_BYTES: usize = 2048;
 
 /// The maximum length of the name of a gRPC service. A longer one would need two bytes for its length.
-const MAX_SERVICE: usize = 127;
+const MAX_GRPC_SERVICE_BYTES: usize = 127;
 
 /// A way to test whether a service works.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -115,7 +115,7 @@ impl FromStr for Check {
             "tcp" if has_port(rest) => Ok(Self::Tcp(rest.to_owned())),
             "grpc" => {
                 let (server, service) = rest.split_once('/').unwrap_or((rest, ""));
-                if !has_port(server) || service.len() > MAX_SERVICE {
+                if !has_port(server) || service.len() > MAX_GRPC_SERVICE_BYTES {
                     return Err(unknown);
                 }
                 if !cfg!(feature = "grpc") {

@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 
 /// Waits until the reader of stdout closes the pipe, for a command that may write nothing for a
 /// long time. Never returns if that cannot be detected.
-pub(super) async fn reader_gone() {
+pub(super) async fn stdout_closed() {
     let (sender, reader_closed) = oneshot::channel();
     // Not a blocking thread of the runtime: the runtime would wait for it when the command ends.
     std::thread::spawn(move || {

@@ -21,11 +21,11 @@ use crate::config::flags::Target;
 use crate::runtime_dir::directory::RuntimeDir;
 
 /// The timeout of a request. It is longer than the agent's own limit for an answer.
-const PATIENCE: Duration = Duration::from_secs(30);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The maximum size of an answer, and of one event, in bytes: 65,536 members of 1 KiB each, with their tags and
 /// services.
-const MAX_ANSWER_BYTES: usize = 64 * 1024 * 1024;
+const MAX_RESPONSE_BYTES: usize = 64 * 1024 * 1024;
 
 /// A client for one control socket. Each request opens a new connection.
 #[derive(Clone, Debug)]
@@ -46,8 +46,8 @@ pub(crate) enum ClientError {
         source: io::Error,
     },
     /// The agent accepted the connection but did not answer in time.
-    #[error("the agent at {} did not answer within {PATIENCE:?}", .socket.display())]
-    Silent {
+    #[error("the agent at {} did not answer within {REQUEST_TIMEOUT:?}", .socket.display())]
+    Timeout {
         /// The control socket.
         socket: PathBuf,
     },
@@ -56,10 +56,10 @@ pub(crate) enum ClientError {
     Refused(String),
     /// The request itself is invalid.
     #[error("{0}")]
-    Wrong(String),
+    Invalid(String),
     /// The answer was not valid or was cut short.
     #[error("the agent's answer cannot be used: {0}")]
-    Answer(String),
+    BadResponse(String),
 }
 
 impl Client {
@@ -90,44 +90,39 @@ impl Client {
         Ok(EventStream { body, unread: Vec::new(), last_id: known })
     }
 
-    pub(super) async fn ask<A: DeserializeOwned>(
+    pub(super) async fn call<A: DeserializeOwned>(
         &self,
         method: Method,
         path: &str,
-        question: &impl Serialize,
+        body: &impl Serialize,
     ) -> Result<A, ClientError> {
-        let question = match method {
+        let body = match method {
             Method::GET => Vec::new(),
-            _ => serde_json::to_vec(question).map_err(|e| ClientError::Answer(e.to_string()))?,
+            _ => serde_json::to_vec(body).map_err(|e| ClientError::BadResponse(e.to_string()))?,
         };
-        let bytes = self.timed(self.fetch(method, path, question)).await?;
-        serde_json::from_slice(&bytes).map_err(|e| ClientError::Answer(e.to_string()))
+        let bytes = self.timed(self.fetch(method, path, body)).await?;
+        serde_json::from_slice(&bytes).map_err(|e| ClientError::BadResponse(e.to_string()))
     }
 
     async fn timed<T>(
         &self,
         answer: impl Future<Output = Result<T, ClientError>>,
     ) -> Result<T, ClientError> {
-        match tokio::time::timeout(PATIENCE, answer).await {
+        match tokio::time::timeout(REQUEST_TIMEOUT, answer).await {
             Ok(answer) => answer,
-            Err(_) => Err(ClientError::Silent { socket: self.socket.clone() }),
+            Err(_) => Err(ClientError::Timeout { socket: self.socket.clone() }),
         }
     }
 
-    async fn fetch(
-        &self,
-        method: Method,
-        path: &str,
-        question: Vec<u8>,
-    ) -> Result<Bytes, ClientError> {
+    async fn fetch(&self, method: Method, path: &str, body: Vec<u8>) -> Result<Bytes, ClientError> {
         let request = Request::builder().method(method).uri(path);
-        collect(self.send(request, question).await?).await
+        collect(self.send(request, body).await?).await
     }
 
     async fn send(
         &self,
         request: request::Builder,
-        question: Vec<u8>,
+        body: Vec<u8>,
     ) -> Result<Incoming, ClientError> {
         let stream = UnixStream::connect(&self.socket)
             .await
@@ -139,8 +134,8 @@ impl Client {
         let request = request
             .header("host", "chisme")
             .header("content-type", "application/json")
-            .body(Full::new(Bytes::from(question)))
-            .map_err(|e| ClientError::Answer(e.to_string()))?;
+            .body(Full::new(Bytes::from(body)))
+            .map_err(|e| ClientError::BadResponse(e.to_string()))?;
         let response = sender.send_request(request).await?;
         if response.status() == StatusCode::OK {
             return Ok(response.into_body());
@@ -153,7 +148,7 @@ impl Client {
         };
         Err(match status {
             StatusCode::BAD_REQUEST | StatusCode::NOT_FOUND | StatusCode::UNPROCESSABLE_ENTITY => {
-                ClientError::Wrong(why)
+                ClientError::Invalid(why)
             }
             _ => ClientError::Refused(why),
         })
@@ -162,16 +157,16 @@ impl Client {
 
 impl From<hyper::Error> for ClientError {
     fn from(error: hyper::Error) -> Self {
-        Self::Answer(error.to_string())
+        Self::BadResponse(error.to_string())
     }
 }
 
 async fn collect(body: Incoming) -> Result<Bytes, ClientError> {
-    Limited::new(body, MAX_ANSWER_BYTES)
+    Limited::new(body, MAX_RESPONSE_BYTES)
         .collect()
         .await
         .map(http_body_util::Collected::to_bytes)
-        .map_err(|e| ClientError::Answer(e.to_string()))
+        .map_err(|e| ClientError::BadResponse(e.to_string()))
 }
 
 /// A stream of the agent's events.
@@ -201,10 +196,10 @@ impl EventStream {
                 let Some(data) = line.strip_prefix(b"data:") else { continue };
                 return serde_json::from_slice(data)
                     .map(Some)
-                    .map_err(|e| ClientError::Answer(e.to_string()));
+                    .map_err(|e| ClientError::BadResponse(e.to_string()));
             }
-            if self.unread.len() > MAX_ANSWER_BYTES {
-                return Err(ClientError::Answer("a line without an end".to_owned()));
+            if self.unread.len() > MAX_RESPONSE_BYTES {
+                return Err(ClientError::BadResponse("a line without an end".to_owned()));
             }
             match self.body.frame().await {
                 // If the agent is killed, the stream ends with an error.
@@ -220,28 +215,28 @@ impl EventStream {
 }
 
 /// A longer `--timeout` means this one. Later moments have no number.
-pub(super) const LONGEST_WAIT: Duration = Duration::from_secs(365 * 24 * 3600);
+pub(super) const MAX_WAIT_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// Returns a client for the agent that `target` selects.
-pub(crate) fn client(target: &Target) -> anyhow::Result<Client> {
+pub(crate) fn find_agent(target: &Target) -> anyhow::Result<Client> {
     let dir = RuntimeDir::find(target.runtime_dir.as_deref())?;
     Ok(Client::open(dir.select(target.node.as_deref())?))
 }
 
 /// Changes within this time are shown together.
-const CALM: Duration = Duration::from_millis(50);
+const EVENT_BATCH_WINDOW: Duration = Duration::from_millis(50);
 
-/// Waits for events, at most for `patience`, and returns those that come together. None if the agent has stopped.
+/// Waits for events, at most for `timeout`, and returns those that come together. None if the agent has stopped.
 pub(super) async fn next_events(
     events: &mut EventStream,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<Option<Vec<EventLine>>, ClientError> {
     let mut new_events = Vec::new();
-    let mut end = Instant::now() + patience;
+    let mut end = Instant::now() + timeout;
     while let Ok(event) = timeout_at(end, events.next()).await {
         let Some(event) = event? else { return Ok(None) };
         if new_events.is_empty() {
-            end = end.min(Instant::now() + CALM);
+            end = end.min(Instant::now() + EVENT_BATCH_WINDOW);
         }
         new_events.push(event);
     }
@@ -295,7 +290,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("made");
         let answer = &["HTTP/1.1 200 OK\r\ncontent-length: 20\r\n\r\n", "[\"n2@a\""];
         let error = agent_that_says(dir.path(), answer).nodes().await.expect_err("cut short");
-        assert!(matches!(error, ClientError::Answer(_)), "{error}");
+        assert!(matches!(error, ClientError::BadResponse(_)), "{error}");
     }
 
     #[tokio::test]

@@ -7,21 +7,21 @@ use chisme_terminal::UsageError;
 use super::connection::ClientError;
 
 /// Why a command that follows the cluster has failed. Its caller can start it again.
-pub(super) const STOPPED: &str = "the agent has stopped";
+pub(super) const AGENT_STOPPED: &str = "the agent has stopped";
 
 /// Returns the exit status of a command that changes something. An invalid change is a usage error.
 pub(crate) fn changed(result: Result<(), ClientError>) -> anyhow::Result<ExitCode> {
     match result {
         Ok(()) => Ok(ExitCode::SUCCESS),
-        Err(ClientError::Wrong(why)) => Err(UsageError::new(why).into()),
+        Err(ClientError::Invalid(why)) => Err(UsageError::new(why).into()),
         Err(error) => Err(error.into()),
     }
 }
 
 /// An invalid change is a usage error.
-pub(super) fn wrong(error: ClientError) -> anyhow::Error {
+pub(super) fn usage_error(error: ClientError) -> anyhow::Error {
     match error {
-        ClientError::Wrong(why) => UsageError::new(why).into(),
+        ClientError::Invalid(why) => UsageError::new(why).into(),
         error => error.into(),
     }
 }

@@ -9,17 +9,17 @@ use chisme::{Record, ServiceStatus};
 use chisme_terminal::{UsageError, complain};
 use tokio::time::{sleep, timeout};
 
-use super::connection::{Client, ClientError, client};
+use super::connection::{Client, ClientError, find_agent};
 use super::exit_status::changed;
 use crate::api::services::{Offer, StatusChange};
 use crate::config::flags::Target;
 
 /// If the command does not renew its lease within this time, the agent deregisters the service.
-pub(super) const LEASE: Duration = Duration::from_secs(10);
-const RENEW_EVERY: Duration = Duration::from_secs(3);
+pub(super) const LEASE_TTL: Duration = Duration::from_secs(10);
+const RENEW_INTERVAL: Duration = Duration::from_secs(3);
 
 /// How long the agent may take to answer when the service ends.
-const PATIENCE: Duration = Duration::from_secs(2);
+const DEREGISTER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Checks an offer before the agent is asked.
 pub(super) fn validate(name: &str, offer: &Offer) -> Result<(), UsageError> {
@@ -61,7 +61,7 @@ impl<'a> Registration<'a> {
                 }
                 printed_problem = problem;
             }
-            sleep(RENEW_EVERY).await;
+            sleep(RENEW_INTERVAL).await;
         }
     }
 
@@ -77,7 +77,7 @@ impl<'a> Registration<'a> {
         // Its socket may have moved, because the user has logged out.
         let mut target = self.target.clone();
         target.node = known.map(|(_, name)| name).or(target.node);
-        let agent = client(&target)?;
+        let agent = find_agent(&target)?;
         let name = agent.status().await?.name;
         self.agent.replace(Some((agent.clone(), name)));
         changed(agent.register(self.name, self.offer, &self.owner).await)
@@ -94,13 +94,14 @@ impl<'a> Registration<'a> {
         let Some(agent) = self.agent() else { return false };
         let change = StatusChange { status: ServiceStatus::Draining, until_restart: false };
         let drained = agent.set_status(self.name, &change, Some(&self.owner));
-        matches!(timeout(PATIENCE, drained).await, Ok(Ok(())))
+        matches!(timeout(DEREGISTER_TIMEOUT, drained).await, Ok(Ok(())))
     }
 
     /// Deregisters the service, unless another program keeps it registered.
     pub(super) async fn end(&self) {
         if let Some(agent) = self.agent() {
-            let _ = timeout(PATIENCE, agent.deregister(self.name, Some(&self.owner))).await;
+            let _ =
+                timeout(DEREGISTER_TIMEOUT, agent.deregister(self.name, Some(&self.owner))).await;
         }
     }
 }

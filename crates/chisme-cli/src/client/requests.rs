@@ -41,17 +41,17 @@ impl Client {
     /// Returns all members: the agent itself, those that are up, and those that are down or have
     /// left.
     pub(crate) async fn members(&self) -> Result<Vec<Member>, ClientError> {
-        self.ask(Method::GET, "/v1/members", &()).await
+        self.call(Method::GET, "/v1/members", &()).await
     }
 
     /// Returns the services of all members, in any status.
     pub(crate) async fn services(&self) -> Result<Vec<Instance>, ClientError> {
-        self.ask(Method::GET, "/v1/services", &()).await
+        self.call(Method::GET, "/v1/services", &()).await
     }
 
     /// Returns the running instances of a service. `name` must be valid.
     pub(crate) async fn instances(&self, name: &str) -> Result<Vec<Instance>, ClientError> {
-        self.ask(Method::GET, &format!("/v1/instances/{name}"), &()).await
+        self.call(Method::GET, &format!("/v1/instances/{name}"), &()).await
     }
 
     /// Registers a service at the agent's node, or renews the lease of `owner`. `name` must be valid.
@@ -61,7 +61,7 @@ impl Client {
         offer: &Offer,
         owner: &str,
     ) -> Result<(), ClientError> {
-        self.ask(Method::PUT, &service_path(name, Some(owner)), offer).await
+        self.call(Method::PUT, &service_path(name, Some(owner)), offer).await
     }
 
     /// Changes the status of a service of the agent's node. `name` must be valid.
@@ -71,7 +71,7 @@ impl Client {
         change: &StatusChange,
         owner: Option<&str>,
     ) -> Result<(), ClientError> {
-        self.ask(Method::PATCH, &service_path(name, owner), change).await
+        self.call(Method::PATCH, &service_path(name, owner), change).await
     }
 
     /// Deregisters a service of the agent's node. `name` must be valid.
@@ -80,12 +80,12 @@ impl Client {
         name: &str,
         owner: Option<&str>,
     ) -> Result<(), ClientError> {
-        self.ask(Method::DELETE, &service_path(name, owner), &()).await
+        self.call(Method::DELETE, &service_path(name, owner), &()).await
     }
 
     /// Returns the tags of the agent's node.
     pub(crate) async fn tags(&self) -> Result<BTreeMap<String, String>, ClientError> {
-        self.ask(Method::GET, "/v1/tags", &()).await
+        self.call(Method::GET, "/v1/tags", &()).await
     }
 
     /// Replaces all tags of the agent's node.
@@ -93,42 +93,42 @@ impl Client {
         &self,
         tags: &BTreeMap<String, String>,
     ) -> Result<(), ClientError> {
-        self.ask(Method::PUT, "/v1/tags", tags).await
+        self.call(Method::PUT, "/v1/tags", tags).await
     }
 
     /// Changes or removes some tags of the agent's node.
     pub(crate) async fn change_tags(&self, changes: &TagChanges) -> Result<(), ClientError> {
-        self.ask(Method::PATCH, "/v1/tags", changes).await
+        self.call(Method::PATCH, "/v1/tags", changes).await
     }
 
     /// Returns the names of the other nodes that are up.
     pub(crate) async fn nodes(&self) -> Result<Vec<String>, ClientError> {
-        self.ask(Method::GET, "/v1/nodes", &()).await
+        self.call(Method::GET, "/v1/nodes", &()).await
     }
 
     /// Makes the agent connect to `peer`, which has the format of a seed.
     pub(crate) async fn connect(&self, peer: &Seed) -> Result<ConnectAnswer, ClientError> {
-        self.ask(Method::POST, "/v1/connect", &ConnectRequest { peer: peer.to_string() }).await
+        self.call(Method::POST, "/v1/connect", &ConnectRequest { peer: peer.to_string() }).await
     }
 
     /// Makes the agent ping the member `name`.
     pub(crate) async fn ping(&self, name: &NodeName) -> Result<PingAnswer, ClientError> {
-        self.ask(Method::POST, "/v1/ping", &PingRequest { name: name.to_string() }).await
+        self.call(Method::POST, "/v1/ping", &PingRequest { name: name.to_string() }).await
     }
 
     /// Tells all members that this one, which is down, will not return.
     pub(crate) async fn forget(&self, name: &NodeName) -> Result<(), ClientError> {
-        self.ask(Method::POST, "/v1/forget", &ForgetRequest { name: name.to_string() }).await
+        self.call(Method::POST, "/v1/forget", &ForgetRequest { name: name.to_string() }).await
     }
 
     /// Returns the status of the agent.
     pub(crate) async fn status(&self) -> Result<StatusReport, ClientError> {
-        self.ask(Method::GET, "/v1/status", &()).await
+        self.call(Method::GET, "/v1/status", &()).await
     }
 
     /// Returns the keys of all members.
     pub(crate) async fn keys(&self) -> Result<Vec<MemberKeysRow>, ClientError> {
-        self.ask(Method::GET, "/v1/keys", &()).await
+        self.call(Method::GET, "/v1/keys", &()).await
     }
 
     /// Makes all members accept the key of a cookie, or of a random one.
@@ -136,7 +136,7 @@ impl Client {
         &self,
         cookie: Option<CookieText>,
     ) -> Result<AddedKey, ClientError> {
-        self.ask(Method::POST, "/v1/keys", &NewKey { cookie }).await
+        self.call(Method::POST, "/v1/keys", &NewKey { cookie }).await
     }
 
     /// Makes all members use the key with this id.
@@ -145,27 +145,27 @@ impl Client {
         key: &str,
         step: KeyStep,
     ) -> Result<Vec<MemberKeysRow>, ClientError> {
-        self.ask(Method::PUT, &format!("/v1/keys/{key}"), &step).await
+        self.call(Method::PUT, &format!("/v1/keys/{key}"), &step).await
     }
 
     /// Makes all members reject the key with this id.
     pub(crate) async fn revoke_key(&self, key: &str) -> Result<Vec<MemberKeysRow>, ClientError> {
-        self.ask(Method::DELETE, &format!("/v1/keys/{key}"), &()).await
+        self.call(Method::DELETE, &format!("/v1/keys/{key}"), &()).await
     }
 
     /// Makes the agent leave the cluster and stop.
     pub(crate) async fn leave(&self) -> Result<(), ClientError> {
-        self.ask(Method::POST, "/v1/leave", &()).await
+        self.call(Method::POST, "/v1/leave", &()).await
     }
 
     /// Makes the agent look its seeds up now.
     pub(crate) async fn refresh(&self) -> Result<(), ClientError> {
-        self.ask(Method::POST, "/v1/refresh", &()).await
+        self.call(Method::POST, "/v1/refresh", &()).await
     }
 
     /// Makes the agent drop all datagrams from and to `addrs`. An empty list ends the block.
     pub(crate) async fn block(&self, addrs: Vec<SocketAddr>) -> Result<(), ClientError> {
-        self.ask(Method::POST, "/v1/block", &BlockRequest { addrs }).await
+        self.call(Method::POST, "/v1/block", &BlockRequest { addrs }).await
     }
 
     /// Follows the events of the agent, starting with a `snapshot`.
@@ -184,7 +184,7 @@ impl Client {
         topic: &str,
         message: &PublishRequest,
     ) -> Result<(), ClientError> {
-        self.ask(Method::POST, &messages_path(topic), message).await
+        self.call(Method::POST, &messages_path(topic), message).await
     }
 
     /// Follows the messages of a topic, after the one with the id `known`.

@@ -21,7 +21,7 @@ const MAX_CONFIG_BYTES: u64 = 64 * 1024;
 
 /// The keys that a file must not lose while an agent runs. Of each group, one is enough. If a key is missing, somebody may still
 /// be writing the file, and a default would count that nobody has chosen.
-const LASTING: [&[&str]; 3] = [&["cookie", "cookie_file"], &["encrypt"], &["connect"]];
+const REQUIRED_ON_RELOAD: [&[&str]; 3] = [&["cookie", "cookie_file"], &["encrypt"], &["connect"]];
 
 /// The content of the file.
 #[derive(Default)]
@@ -119,7 +119,7 @@ impl ConfigFile {
 
     /// Returns what the file has lost since `before`, so that a running agent must not use it.
     pub(crate) fn lost_since(&self, before: &Self) -> Option<String> {
-        for group in LASTING {
+        for group in REQUIRED_ON_RELOAD {
             let was_set = group.iter().any(|key| before.settings.contains_key(*key));
             let is_set = group.iter().any(|key| self.settings.contains_key(*key));
             if was_set && !is_set {

@@ -1,4 +1,4 @@
-//! The environment of programs that `chisme` starts for a user: services, message handlers and health checks.
+//! Removes secret environment variables from child processes: services, message handlers and health checks.
 
 use std::process::Command;
 use std::sync::LazyLock;

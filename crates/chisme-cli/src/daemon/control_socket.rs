@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use tokio::net::UnixListener;
 use tokio::sync::watch;
 
-use crate::agent::registry::Services;
+use crate::agent::registry::Registry;
 use crate::config::cookie::save::CookieFile;
 use crate::http::server::Server;
 use crate::runtime_dir::claim::Claim;
@@ -17,18 +17,18 @@ use crate::runtime_dir::directory::RuntimeDir;
 use crate::runtime_dir::node_file::NodeFile;
 
 /// The control socket of an agent.
-pub(super) struct Control {
+pub(super) struct ControlSocket {
     /// The directory that the user has named.
     pub(super) runtime_dir: Option<PathBuf>,
     /// Signals that the directory or the cookie file may have changed.
     pub(super) changes: watch::Receiver<()>,
     pub(super) node: NodeFile,
     pub(super) claim: Claim,
-    pub(super) services: Arc<Services>,
+    pub(super) services: Arc<Registry>,
     pub(super) cookie_file: Arc<Mutex<CookieFile>>,
 }
 
-impl Control {
+impl ControlSocket {
     /// Serves `api` until `stop` is true. Then the files of the agent are gone.
     pub(super) async fn serve(
         mut self,
@@ -101,7 +101,7 @@ impl Control {
         listener.set_nonblocking(true)?;
         claim.publish(self.node.clone())?;
         let listener = UnixListener::from_std(listener)?;
-        self.services.move_saved(claim.saved());
+        self.services.move_store(claim.store_path());
         let old = std::mem::replace(&mut self.claim, claim);
         if old.socket() == self.claim.socket() {
             // It would remove the new files.

@@ -1,4 +1,4 @@
-//! Tells `siblings` and `control` when to read the runtime directory again.
+//! Tells `siblings` and `control_socket` when to read the runtime directory again.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

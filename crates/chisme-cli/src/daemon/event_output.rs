@@ -7,26 +7,30 @@ use chisme::Events;
 
 use crate::agent::state::AgentState;
 use crate::api::events::EventLine;
-use crate::logging::log_writer::Lines;
+use crate::logging::log_writer::LogWriter;
 
 /// Reports that the node is ready.
-pub(super) fn report_ready(state: &AgentState, stdout: Option<&Lines>) {
+pub(super) fn report_ready(state: &AgentState, stdout: Option<&LogWriter>) {
     let name = state.cluster.name();
     let addrs: Vec<String> = state.cluster.local_addrs().iter().map(|a| a.to_string()).collect();
     tracing::info!(cluster = state.cluster_name, "{name} is ready at {}", addrs.join(" and "));
-    let line = state.timeline.add_ready(SystemTime::now());
+    let line = state.event_log.add_ready(SystemTime::now());
     if let Some(stdout) = stdout {
         print(stdout, &line);
     }
 }
 
 /// Writes each event to stdout, and records the notices for the operator.
-pub(super) async fn journal(mut events: Events, state: Arc<AgentState>, stdout: Option<Lines>) {
+pub(super) async fn record_events(
+    mut events: Events,
+    state: Arc<AgentState>,
+    stdout: Option<LogWriter>,
+) {
     let mut dropped = 0;
     while let Some(event) = events.next().await {
         let at = SystemTime::now();
         state.notices.lock().add(&event, at);
-        let lines = state.timeline.add(&event, at);
+        let lines = state.event_log.add(&event, at);
         let Some(stdout) = &stdout else { continue };
         for line in &lines {
             print(stdout, line);
@@ -38,7 +42,7 @@ pub(super) async fn journal(mut events: Events, state: Arc<AgentState>, stdout: 
     }
 }
 
-fn print(stdout: &Lines, line: &EventLine) {
+fn print(stdout: &LogWriter, line: &EventLine) {
     let mut json = serde_json::to_vec(line).expect("a plain structure");
     json.push(b'\n');
     stdout.send(json);

@@ -13,7 +13,7 @@ use crate::process::signals::{SignalRequest, Signals};
 use crate::process::systemd;
 
 /// Signals within this time are one request: `timeout` signals the process, and then its group.
-const ONE_REQUEST: Duration = Duration::from_millis(100);
+const REPEATED_SIGNAL_WINDOW: Duration = Duration::from_millis(100);
 
 pub(super) fn exit_code(ended: Result<(), Ended>, name: &NodeName) -> anyhow::Result<ExitCode> {
     match ended {
@@ -74,7 +74,8 @@ pub(super) async fn until_stopped(
                 leaving_since = Some(Instant::now());
                 leave(state, &format!("{signal} (a second one stops at once)"));
             }
-            (SignalRequest::Leave { .. }, Some(since)) if since.elapsed() < ONE_REQUEST => {}
+            (SignalRequest::Leave { .. }, Some(since))
+                if since.elapsed() < REPEATED_SIGNAL_WINDOW => {}
             (SignalRequest::Leave { signal, status }, Some(_)) => {
                 tracing::warn!("{signal} again: stopping at once, without saying goodbye");
                 return Err(Ended::Forced(status));

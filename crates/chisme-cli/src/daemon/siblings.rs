@@ -12,7 +12,7 @@ use crate::runtime_dir::node_file::NodeFile;
 
 /// A directory that has changed within this time is read again even if its modification time is the
 /// same, because two changes may have the same time stamp.
-const SETTLED_AFTER: Duration = Duration::from_secs(5);
+const MTIME_GRANULARITY: Duration = Duration::from_secs(5);
 
 /// Checks the directory when it may have changed. The file access blocks the task, but these few system calls
 /// on a memory file system cost less than another thread.
@@ -32,7 +32,7 @@ impl Siblings {
     }
 
     /// Returns the siblings that run now.
-    pub(crate) fn look(&mut self) -> Vec<Sibling> {
+    pub(crate) fn scan(&mut self) -> Vec<Sibling> {
         // The default directory goes when the user logs out.
         let Ok(dir) = RuntimeDir::open(self.runtime_dir.as_deref()) else { return Vec::new() };
         let modified = dir.modified();
@@ -53,7 +53,7 @@ impl Siblings {
         current: watch::Sender<Vec<Sibling>>,
     ) {
         while changes.changed().await.is_ok() {
-            let found = self.look();
+            let found = self.scan();
             current.send_if_modified(|known| {
                 let changed = *known != found;
                 *known = found;
@@ -66,7 +66,7 @@ impl Siblings {
 /// Returns whether the next change will show. Two changes in quick succession may have the same modification time.
 fn is_settled(modified: Option<SystemTime>) -> bool {
     let Some(modified) = modified else { return false };
-    modified.elapsed().is_ok_and(|age| age > SETTLED_AFTER)
+    modified.elapsed().is_ok_and(|age| age > MTIME_GRANULARITY)
 }
 
 fn sibling(node: &NodeFile) -> Option<Sibling> {
@@ -107,8 +107,8 @@ mod tests {
         let name: NodeName = "n1@a".parse().expect("valid");
         let mut siblings = Siblings::new(Some(temp.path().to_owned()), name, "default".to_owned());
         let n2 = Sibling { name: "n2@a".parse().expect("valid"), port: 4748 };
-        assert_eq!(siblings.look(), [n2]);
+        assert_eq!(siblings.scan(), [n2]);
         drop(second);
-        assert_eq!(siblings.look(), []);
+        assert_eq!(siblings.scan(), []);
     }
 }

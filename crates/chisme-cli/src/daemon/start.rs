@@ -12,17 +12,17 @@ use tokio::net::UnixListener;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::control_socket::Control;
-use super::event_output::{journal, report_ready};
+use super::control_socket::ControlSocket;
+use super::event_output::{record_events, report_ready};
 use super::node_builder::start;
 use super::shutdown::{Ended, exit_code, until_stopped};
 use super::siblings::Siblings;
 use super::{address_changes, dir_watcher};
-use crate::agent::event_log::Timeline;
-use crate::agent::message_log::RecentMessages;
+use crate::agent::event_log::EventLog;
+use crate::agent::message_log::MessageLog;
 use crate::agent::metrics::Metrics;
 use crate::agent::notices::Notices;
-use crate::agent::registry::Services;
+use crate::agent::registry::Registry;
 use crate::agent::reload;
 use crate::agent::state::{AgentState, Origins};
 use crate::agent::store::Store;
@@ -34,9 +34,9 @@ use crate::http::access::Access;
 use crate::http::router::router;
 use crate::http::server::{Http, Server, bind_http};
 use crate::listener::descriptors;
-use crate::logging::log_writer::Lines;
-use crate::process::core_dumps::hide_memory;
-use crate::process::parent_death::die_with_the_demo;
+use crate::logging::log_writer::LogWriter;
+use crate::process::core_dumps::disable_core_dumps;
+use crate::process::parent_death::die_with_parent;
 use crate::process::signals::Signals;
 use crate::process::systemd;
 use crate::runtime_dir::directory::RuntimeDir;
@@ -44,25 +44,25 @@ use crate::runtime_dir::node_file::NodeFile;
 use crate::{dns, logging};
 
 /// The timeout for writing the last lines when the agent ends.
-const FLUSH_PATIENCE: Duration = Duration::from_secs(1);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The timeout for turning the last events into lines.
-const LAST_EVENTS_PATIENCE: Duration = Duration::from_millis(200);
+const LAST_EVENTS_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Checks the settings that belong to this command line, then runs a node until it stops. If a setting is invalid, nothing
 /// starts.
 pub(crate) fn run(words: &[OsString]) -> anyhow::Result<ExitCode> {
     crate::process::panics::install_hook();
     descriptors::raise_limit();
-    die_with_the_demo();
-    hide_memory();
+    die_with_parent();
+    disable_core_dumps();
     let settings = Settings::load(words)?;
     let cookies = Cookies::read(&settings.cookie, &settings.args)?;
 
     let log = logging::start(settings.args.log.clone())?;
     let stdout = match settings.args.events {
         Some(EventFormat::Json) => {
-            Some(Lines::to("stdout", std::io::stdout()).context("cannot start a thread")?)
+            Some(LogWriter::to("stdout", std::io::stdout()).context("cannot start a thread")?)
         }
         None => None,
     };
@@ -71,9 +71,9 @@ pub(crate) fn run(words: &[OsString]) -> anyhow::Result<ExitCode> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let ended = runtime.block_on(run_node(settings, cookies, stdout.clone()));
     if let Some(stdout) = stdout {
-        stdout.flush(FLUSH_PATIENCE);
+        stdout.flush(FLUSH_TIMEOUT);
     }
-    log.flush(FLUSH_PATIENCE);
+    log.flush(FLUSH_TIMEOUT);
     ended
 }
 
@@ -81,7 +81,7 @@ pub(crate) fn run(words: &[OsString]) -> anyhow::Result<ExitCode> {
 async fn run_node(
     settings: Settings,
     cookies: Cookies,
-    stdout: Option<Lines>,
+    stdout: Option<LogWriter>,
 ) -> anyhow::Result<ExitCode> {
     let mut signals = Signals::listen().context("cannot listen to signals")?;
     cookies.log_origins();
@@ -91,7 +91,7 @@ async fn run_node(
     let dir = RuntimeDir::open(runtime_dir.as_deref())?;
     let (claim, control_listener) = dir.claim(&settings.name)?;
     control_listener.set_nonblocking(true)?;
-    let (store, saved) = Store::open(claim.saved(), &settings);
+    let (store, saved) = Store::open(claim.store_path(), &settings);
 
     // The node, with what was set before the last restart
     let cluster_name = settings.args.cluster.to_string();
@@ -99,7 +99,7 @@ async fn run_node(
     let changes = dir_changes.subscribe();
     let mut siblings =
         Siblings::new(runtime_dir.clone(), settings.name.clone(), cluster_name.clone());
-    let (siblings_sender, siblings_receiver) = watch::channel(siblings.look());
+    let (siblings_sender, siblings_receiver) = watch::channel(siblings.scan());
     tokio::spawn(siblings.follow(changes.clone(), siblings_sender));
     let metrics = Metrics::default();
     ::metrics::set_global_recorder(metrics.clone()).context("cannot count")?;
@@ -107,7 +107,7 @@ async fn run_node(
     let record = saved.record(&settings.record);
     let cluster = start(&settings, &record, &cookies, siblings_receiver).await?;
     let events = cluster.events();
-    let services = Services::new(cluster.clone(), store);
+    let services = Registry::new(cluster.clone(), store);
     for (name, service) in saved.supervised(&settings) {
         if let Err(error) = services.restore(&name, service).await {
             tracing::error!("the service {name} is not registered: {error}");
@@ -130,8 +130,8 @@ async fn run_node(
     let state = Arc::new(AgentState {
         metrics,
         services: Arc::clone(&services),
-        timeline: Timeline::new(&cluster),
-        messages: RecentMessages::follow(&cluster),
+        event_log: EventLog::new(&cluster),
+        messages: MessageLog::follow(&cluster),
         cluster,
         cluster_name,
         started,
@@ -140,7 +140,7 @@ async fn run_node(
         cookie_file: Arc::clone(&cookies.file),
     });
     report_ready(&state, stdout.as_ref());
-    let journal = tokio::spawn(journal(events, Arc::clone(&state), stdout));
+    let record_events = tokio::spawn(record_events(events, Arc::clone(&state), stdout));
     if settings.args.advertise.iter().any(HostAddress::may_change) {
         let addresses = settings.args.advertise.clone();
         let known = settings.advertise.clone();
@@ -152,7 +152,7 @@ async fn run_node(
     let mut servers = JoinSet::new();
     let owner_api = Server::new("control", router(Arc::clone(&state), Access::Owner))?;
     let cookie_file = Arc::clone(&cookies.file);
-    let control = Control { runtime_dir, changes, node, claim, services, cookie_file };
+    let control = ControlSocket { runtime_dir, changes, node, claim, services, cookie_file };
     let control_listener = UnixListener::from_std(control_listener)?;
     servers.spawn(control.serve(control_listener, owner_api, stopping.clone()));
     if let Some(Http { listener, runtime }) = http {
@@ -175,8 +175,8 @@ async fn run_node(
         addr = address_changes::wait_for_other_bind(&places, &bound) => Err(Ended::Moved(addr)),
     };
     if ended.is_ok() {
-        // The journal ends when the node has stopped.
-        _ = tokio::time::timeout(LAST_EVENTS_PATIENCE, journal).await;
+        // The task ends when the node has stopped.
+        _ = tokio::time::timeout(LAST_EVENTS_TIMEOUT, record_events).await;
     }
     systemd.abort();
     stop.send_replace(true);

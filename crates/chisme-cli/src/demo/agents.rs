@@ -1,6 +1,6 @@
 //! The agents of the demo: child processes of this binary, with their event lines and logs.
 //!
-//! This module only starts and stops them. `story` decides when.
+//! This module only starts and stops them. `steps` decides when.
 
 use std::fs::File;
 use std::net::SocketAddr;
@@ -16,17 +16,17 @@ use tokio::sync::mpsc;
 
 use crate::api::events::EventLine;
 use crate::client::connection::Client;
-use crate::process::parent_death::PARENT;
+use crate::process::parent_death::PARENT_VARIABLE;
 use crate::runtime_dir::directory::RuntimeDir;
 
 /// The number of log lines that are shown if an agent ends unexpectedly.
 const LOG_LINES: usize = 12;
 
 /// How long an agent may take to leave when the demo ends.
-const GOODBYE: Duration = Duration::from_secs(3);
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long to wait for the exit status of a process that has just ended.
-const LAST_MOMENT: Duration = Duration::from_millis(100);
+const EXIT_STATUS_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// A line of an agent, or its end.
 #[derive(Debug)]
@@ -123,7 +123,7 @@ impl Agent {
             .env("CHISME_COOKIE", &home.cookie)
             .env("CHISME_RUNTIME_DIR", &self.dir)
             .env("NO_COLOR", "1")
-            .env(PARENT, std::process::id().to_string())
+            .env(PARENT_VARIABLE, std::process::id().to_string())
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(File::create(&self.log).context("cannot write the log of an agent")?)
@@ -145,7 +145,7 @@ impl Agent {
     /// Returns its exit status and its last log lines, if it has ended unexpectedly. `child` is None if the demo has stopped it.
     pub(super) async fn unexpected_end(&mut self) -> Option<String> {
         let child = self.child.as_mut()?;
-        let status = tokio::time::timeout(LAST_MOMENT, child.wait()).await.ok()?.ok()?;
+        let status = tokio::time::timeout(EXIT_STATUS_TIMEOUT, child.wait()).await.ok()?.ok()?;
         let mut text = format!("{} has ended unasked ({status})", self.name);
         let log = std::fs::read_to_string(&self.log).unwrap_or_default();
         let lines: Vec<&str> = log.lines().collect();
@@ -179,7 +179,7 @@ impl Agent {
             // It may have ended already.
             _ = kill_process(pid, Signal::TERM);
         }
-        if tokio::time::timeout(GOODBYE, child.wait()).await.is_err() {
+        if tokio::time::timeout(LEAVE_TIMEOUT, child.wait()).await.is_err() {
             _ = child.kill().await;
         }
     }

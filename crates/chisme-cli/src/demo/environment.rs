@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 use super::agents::{Agent, Home, Output};
 use super::table::{Screen, seen_after};
 use crate::api::events::EventLine;
-use crate::dns::static_zone::{Entry, FixedZone};
+use crate::dns::static_zone::{Entry, StaticZone};
 
 /// The number of agents.
 pub(super) const AGENTS: usize = 5;
@@ -27,12 +27,12 @@ pub(super) const ZONE: &str = "demo.test";
 const SERVICE: &str = "_chisme._udp.demo.test";
 
 /// The maximum number of events that wait to be processed.
-const MAX_WAITING: usize = 1024;
+const MAX_QUEUED_EVENTS: usize = 1024;
 
 /// All processes and the state of the demo.
-pub(super) struct Stage {
+pub(super) struct Environment {
     pub(super) agents: Vec<Agent>,
-    pub(super) dns: FixedZone,
+    pub(super) dns: StaticZone,
     pub(super) screen: Screen,
     /// All events about members so far.
     pub(super) events: Vec<EventLine>,
@@ -44,11 +44,11 @@ pub(super) struct Stage {
     home: Home,
 }
 
-impl Stage {
+impl Environment {
     /// Prepares everything. Starts no agent yet.
     pub(super) async fn set_up() -> anyhow::Result<Self> {
         let net = Net::look()?;
-        let dns = FixedZone::start(ZONE).await?;
+        let dns = StaticZone::start(ZONE).await?;
         let dir = tempfile::TempDir::with_prefix("chisme-demo-").map_err(|error| {
             anyhow!(
                 "cannot make a directory for the agents in {}: {}; set TMPDIR to one that you can write",
@@ -59,7 +59,7 @@ impl Stage {
         let mut rng = rand::rng();
         let cookie = format!("{:032x}{:032x}", rng.random::<u128>(), rng.random::<u128>());
         let home = Home { dir, cookie, dns: dns.addr };
-        let (output_sender, outputs) = mpsc::channel(MAX_WAITING);
+        let (output_sender, outputs) = mpsc::channel(MAX_QUEUED_EVENTS);
         let mut agents = Vec::new();
         for index in 0..AGENTS {
             let name = format!("node{}@demo", index + 1);
@@ -137,7 +137,7 @@ impl Stage {
 
     /// Waits until each agent in `group` sees exactly that group.
     pub(super) async fn until_view(&mut self, group: &[usize]) -> anyhow::Result<()> {
-        self.until(|stage| stage.sees_exactly(group)).await
+        self.until(|env| env.sees_exactly(group)).await
     }
 
     /// Lets some time pass. Events still update the table.

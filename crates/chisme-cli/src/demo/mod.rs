@@ -1,7 +1,7 @@
 //! `chisme demo`: shows how a cluster forms, detects a failure and heals. Each step is also
 //! checked.
 //!
-//! `story` has the steps. `stage` holds the processes and the output: `agents` are child processes
+//! `steps` has the steps. `environment` holds the processes and the output: `agents` are child processes
 //! with the same command line that a user would write, and `table` shows the view of each agent.
 //! The DNS server has the sockets and the format of that of an agent.
 
@@ -13,11 +13,11 @@ mod table;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use self::environment::Stage;
+use self::environment::Environment;
 use crate::process::interrupt::interrupted;
 
 /// The time limit of the whole demo. Stopping the agents then takes up to three seconds.
-const LIMIT: Duration = Duration::from_secs(85);
+const DEMO_TIMEOUT: Duration = Duration::from_secs(85);
 
 /// Runs the demo. Fails if one of the steps does not happen.
 pub(crate) fn run() -> anyhow::Result<ExitCode> {
@@ -26,18 +26,18 @@ pub(crate) fn run() -> anyhow::Result<ExitCode> {
 
 async fn show() -> anyhow::Result<ExitCode> {
     let interrupted = interrupted()?;
-    let mut stage = Stage::set_up().await?;
+    let mut env = Environment::set_up().await?;
     let ended = tokio::select! {
-        played = tokio::time::timeout(LIMIT, steps::play(&mut stage)) => match played {
+        played = tokio::time::timeout(DEMO_TIMEOUT, steps::play(&mut env)) => match played {
             Ok(Ok(())) => Ok(ExitCode::SUCCESS),
             Ok(Err(error)) => Err(error),
-            Err(_) => Err(anyhow::anyhow!("timed out in this step, {} s after the start", LIMIT.as_secs())),
+            Err(_) => Err(anyhow::anyhow!("timed out in this step, {} s after the start", DEMO_TIMEOUT.as_secs())),
         },
         status = interrupted => Ok(ExitCode::from(status)),
     };
-    let ended_agents = if ended.is_err() { stage.ended_agents().await } else { Vec::new() };
+    let ended_agents = if ended.is_err() { env.ended_agents().await } else { Vec::new() };
     // Stop all agents before reporting the result.
-    stage.clear().await;
+    env.clear().await;
     let error = match ended {
         Ok(status) => return Ok(status),
         Err(error) => error,

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, bail, ensure};
 
-use super::environment::{AGENTS, MOVED, Stage, ZONE};
+use super::environment::{AGENTS, Environment, MOVED, ZONE};
 use super::table::print;
 use crate::api::events::{EventKind, EventLine};
 use crate::api::status::StatusReport;
@@ -30,19 +30,19 @@ const SIDES: [&[usize]; 2] = [&[0, 1], &[2, 3, 4]];
 const ALL: [usize; AGENTS] = [0, 1, 2, 3, 4];
 
 /// Runs all steps.
-pub(super) async fn play(stage: &mut Stage) -> anyhow::Result<()> {
+pub(super) async fn play(env: &mut Environment) -> anyhow::Result<()> {
     print(&format!(
         "This demo runs five agents on loopback, and a DNS server for {ZONE}.\n\
          Each row of a table shows how one agent sees the others.\n"
     ))?;
-    start(stage).await.context("starting the agents")?;
-    let formed = form(stage).await.context("forming the cluster")?;
-    let detected = crash(stage).await.context("detecting the crash")?;
-    let back = restart(stage).await.context("restarting the crashed agent")?;
-    let cut = partition(stage).await.context("partitioning the cluster")?;
-    let healed = heal(stage).await.context("healing the partition")?;
-    let left = leave(stage).await.context("leaving the cluster")?;
-    stage.screen.title("Summary")?;
+    start(env).await.context("starting the agents")?;
+    let formed = form(env).await.context("forming the cluster")?;
+    let detected = crash(env).await.context("detecting the crash")?;
+    let back = restart(env).await.context("restarting the crashed agent")?;
+    let cut = partition(env).await.context("partitioning the cluster")?;
+    let healed = heal(env).await.context("healing the partition")?;
+    let left = leave(env).await.context("leaving the cluster")?;
+    env.screen.title("Summary")?;
     for (what, took) in [
         ("to form a cluster from DNS", formed),
         ("to detect a crash", detected),
@@ -57,134 +57,132 @@ pub(super) async fn play(stage: &mut Stage) -> anyhow::Result<()> {
 }
 
 /// Starts five agents. Their only seed is a name without records.
-async fn start(stage: &mut Stage) -> anyhow::Result<()> {
-    stage
-        .screen
+async fn start(env: &mut Environment) -> anyhow::Result<()> {
+    env.screen
         .begin_step("1. Five agents start. Their only seed is a DNS name without records.")?;
     let mut pids = Vec::new();
     for n in ALL {
-        stage.start(n, n)?;
-        pids.push(stage.agents[n].pid().to_string());
+        env.start(n, n)?;
+        pids.push(env.agents[n].pid().to_string());
     }
-    stage.until(|stage| count(stage, &EventKind::Ready) == AGENTS).await?;
+    env.until(|env| count(env, &EventKind::Ready) == AGENTS).await?;
     // The name of the zone exists, so DNS answers "no data" for it and "no such name" for the
     // others.
-    until_status(stage, |status| {
+    until_status(env, |status| {
         status.seeds.iter().any(|seed| seed.last == "no_such_name" || seed.last == "no_data")
     })
     .await?;
-    end_step(stage, &format!("Each agent is alone. Process IDs: {}.", pids.join(", "))).await
+    end_step(env, &format!("Each agent is alone. Process IDs: {}.", pids.join(", "))).await
 }
 
-async fn form(stage: &mut Stage) -> anyhow::Result<f64> {
-    let kinds = if stage.net.has_v6 { "SRV, A and AAAA" } else { "SRV and A" };
+async fn form(env: &mut Environment) -> anyhow::Result<f64> {
+    let kinds = if env.net.has_v6 { "SRV, A and AAAA" } else { "SRV and A" };
     let title = format!("2. DNS gets {kinds} records. The agents find them when they retry.");
-    let step = Step::begin(stage, &title).await?;
-    stage.publish();
-    stage.until_view(&ALL).await?;
-    let took = step.last_event(stage);
+    let step = Step::begin(env, &title).await?;
+    env.publish();
+    env.until_view(&ALL).await?;
+    let took = step.last_event(env);
     // Without lifelines, the crash in the next step would only show at the next probe.
-    until_status(stage, |status| status.counters.get("lifelines_opened") >= Some(&LIFELINES))
-        .await?;
-    end_step(stage, &format!("All five see each other after {}.", short(took))).await?;
+    until_status(env, |status| status.counters.get("lifelines_opened") >= Some(&LIFELINES)).await?;
+    end_step(env, &format!("All five see each other after {}.", short(took))).await?;
     Ok(took)
 }
 
-async fn crash(stage: &mut Stage) -> anyhow::Result<f64> {
-    let name = stage.agents[VICTIM].name.clone();
+async fn crash(env: &mut Environment) -> anyhow::Result<f64> {
+    let name = env.agents[VICTIM].name.clone();
     let title = format!("3. {name} is killed with SIGKILL, so it cannot tell anyone.");
-    let step = Step::begin(stage, &title).await?;
-    stage.agents[VICTIM].kill().await?;
-    stage.screen.rows[VICTIM].gone = Some("killed");
-    stage.until_view(&all_but(VICTIM)).await?;
-    let took = step.last_report(stage, &EventKind::Down, &name)?;
-    end_step(stage, &format!("All four others detect the crash within {}.", short(took))).await?;
+    let step = Step::begin(env, &title).await?;
+    env.agents[VICTIM].kill().await?;
+    env.screen.rows[VICTIM].gone = Some("killed");
+    env.until_view(&all_but(VICTIM)).await?;
+    let took = step.last_report(env, &EventKind::Down, &name)?;
+    end_step(env, &format!("All four others detect the crash within {}.", short(took))).await?;
     Ok(took)
 }
 
-async fn restart(stage: &mut Stage) -> anyhow::Result<f64> {
-    let name = stage.agents[VICTIM].name.clone();
+async fn restart(env: &mut Environment) -> anyhow::Result<f64> {
+    let name = env.agents[VICTIM].name.clone();
     let title = format!("4. {name} restarts with the same name, at a new address.");
-    let step = Step::begin(stage, &title).await?;
-    let old = stage.agents[VICTIM].addrs[0].ip();
-    stage.start(VICTIM, MOVED)?;
-    stage.publish();
-    let new = stage.agents[VICTIM].addrs[0].ip();
-    stage.until_view(&ALL).await?;
-    let took = step.last_report(stage, &EventKind::Up, &name)?;
+    let step = Step::begin(env, &title).await?;
+    let old = env.agents[VICTIM].addrs[0].ip();
+    env.start(VICTIM, MOVED)?;
+    env.publish();
+    let new = env.agents[VICTIM].addrs[0].ip();
+    env.until_view(&ALL).await?;
+    let took = step.last_report(env, &EventKind::Up, &name)?;
     let result = format!("All see it at {new} instead of {old} after {}.", short(took));
-    end_step(stage, &result).await?;
+    end_step(env, &result).await?;
     Ok(took)
 }
 
-async fn partition(stage: &mut Stage) -> anyhow::Result<f64> {
+async fn partition(env: &mut Environment) -> anyhow::Result<f64> {
     let title = "5. A network partition cuts node1 and node2 off from the other three.";
-    let step = Step::begin(stage, title).await?;
+    let step = Step::begin(env, title).await?;
     let [left, right] = SIDES;
     for (side, other) in [(left, right), (right, left)] {
         let mut addrs = Vec::new();
         for &index in other {
-            addrs.extend_from_slice(&stage.agents[index].addrs);
+            addrs.extend_from_slice(&env.agents[index].addrs);
         }
         for &index in side {
-            stage.agents[index].client()?.block(addrs.clone()).await?;
+            env.agents[index].client()?.block(addrs.clone()).await?;
         }
     }
     // Check both sides together: events of one side arrive while the other is not ready.
-    stage.until(|stage| SIDES.iter().all(|side| stage.sees_exactly(side))).await?;
-    let took = step.last_event(stage);
-    end_step(stage, &format!("Each side reports the other down after {}.", short(took))).await?;
+    env.until(|env| SIDES.iter().all(|side| env.sees_exactly(side))).await?;
+    let took = step.last_event(env);
+    end_step(env, &format!("Each side reports the other down after {}.", short(took))).await?;
     Ok(took)
 }
 
-async fn heal(stage: &mut Stage) -> anyhow::Result<f64> {
+async fn heal(env: &mut Environment) -> anyhow::Result<f64> {
     let title = "6. The partition ends. The agents keep retrying the members that they lost.";
-    let step = Step::begin(stage, title).await?;
-    for agent in &stage.agents {
+    let step = Step::begin(env, title).await?;
+    for agent in &env.agents {
         agent.client()?.block(Vec::new()).await?;
     }
-    stage.until_view(&ALL).await?;
-    let took = step.last_event(stage);
-    end_step(stage, &format!("All five see each other again after {}.", short(took))).await?;
+    env.until_view(&ALL).await?;
+    let took = step.last_event(env);
+    end_step(env, &format!("All five see each other again after {}.", short(took))).await?;
     Ok(took)
 }
 
-async fn leave(stage: &mut Stage) -> anyhow::Result<f64> {
-    let name = stage.agents[LEAVER].name.clone();
-    let step = Step::begin(stage, &format!("7. {name} leaves the cluster gracefully.")).await?;
-    stage.agents[LEAVER].client()?.leave().await?;
-    stage.screen.rows[LEAVER].gone = Some("left");
-    stage.agents[LEAVER].wait().await?;
-    stage.until_view(&all_but(LEAVER)).await?;
-    let took = step.last_report(stage, &EventKind::Left, &name)?;
+async fn leave(env: &mut Environment) -> anyhow::Result<f64> {
+    let name = env.agents[LEAVER].name.clone();
+    let step = Step::begin(env, &format!("7. {name} leaves the cluster gracefully.")).await?;
+    env.agents[LEAVER].client()?.leave().await?;
+    env.screen.rows[LEAVER].gone = Some("left");
+    env.agents[LEAVER].wait().await?;
+    env.until_view(&all_but(LEAVER)).await?;
+    let took = step.last_report(env, &EventKind::Left, &name)?;
     let result =
         format!("All four others know within {}, and none reports a failure.", short(took));
-    end_step(stage, &result).await?;
+    end_step(env, &result).await?;
     Ok(took)
 }
 
 /// Prints the result of a step, and leaves time to read it.
-async fn end_step(stage: &mut Stage, result: &str) -> anyhow::Result<()> {
-    stage.screen.end_step(result)?;
-    stage.pause(READING_TIME).await
+async fn end_step(env: &mut Environment, result: &str) -> anyhow::Result<()> {
+    env.screen.end_step(result)?;
+    env.pause(READING_TIME).await
 }
 
 /// Waits until the status of each agent has met a condition.
 async fn until_status(
-    stage: &mut Stage,
+    env: &mut Environment,
     is_done: impl Fn(&StatusReport) -> bool,
 ) -> anyhow::Result<()> {
     for n in ALL {
-        let client = stage.agents[n].client()?;
+        let client = env.agents[n].client()?;
         while !is_done(&client.status().await?) {
-            stage.pause(POLL_INTERVAL).await?;
+            env.pause(POLL_INTERVAL).await?;
         }
     }
     Ok(())
 }
 
-fn count(stage: &Stage, kind: &EventKind) -> usize {
-    stage.events.iter().filter(|event| event.event == *kind).count()
+fn count(env: &Environment, kind: &EventKind) -> usize {
+    env.events.iter().filter(|event| event.event == *kind).count()
 }
 
 fn all_but(absent: usize) -> Vec<usize> {
@@ -200,15 +198,15 @@ struct Step {
 
 impl Step {
     /// Prints the title of the step, and leaves time to read it.
-    async fn begin(stage: &mut Stage, title: &str) -> anyhow::Result<Self> {
-        stage.screen.begin_step(title)?;
-        stage.pause(READING_TIME).await?;
-        Ok(Self { began: SystemTime::now(), before: stage.events.len() })
+    async fn begin(env: &mut Environment, title: &str) -> anyhow::Result<Self> {
+        env.screen.begin_step(title)?;
+        env.pause(READING_TIME).await?;
+        Ok(Self { began: SystemTime::now(), before: env.events.len() })
     }
 
     /// Returns the events since the step has begun.
-    fn events<'a>(&self, stage: &'a Stage) -> &'a [EventLine] {
-        &stage.events[self.before..]
+    fn events<'a>(&self, env: &'a Environment) -> &'a [EventLine] {
+        &env.events[self.before..]
     }
 
     fn seconds_until(&self, event: &EventLine) -> f64 {
@@ -216,15 +214,15 @@ impl Step {
     }
 
     /// Returns after how many seconds the last event has happened.
-    fn last_event(&self, stage: &Stage) -> f64 {
-        self.events(stage).iter().map(|event| self.seconds_until(event)).fold(0.0, f64::max)
+    fn last_event(&self, env: &Environment) -> f64 {
+        self.events(env).iter().map(|event| self.seconds_until(event)).fold(0.0, f64::max)
     }
 
     /// Returns after how many seconds all other agents have reported `kind` about `peer`. Fails if one did not, or if a
     /// running agent was reported as down.
-    fn last_report(&self, stage: &Stage, kind: &EventKind, peer: &str) -> anyhow::Result<f64> {
+    fn last_report(&self, env: &Environment, kind: &EventKind, peer: &str) -> anyhow::Result<f64> {
         let mut times = BTreeMap::new();
-        for event in self.events(stage) {
+        for event in self.events(env) {
             let about = event.peer.as_deref().unwrap_or_default();
             if event.event == *kind && about == peer {
                 times.entry(&event.node).or_insert_with(|| self.seconds_until(event));

@@ -8,16 +8,16 @@ use chisme::{Member, MemberState, Service, ServiceStatus, Snapshot};
 
 use super::names;
 
-/// How long a service is known after its last instance is gone, and how many such services are. Some clients do not ask again for
+/// How long a service is known after its last instance is gone, and how many such services are. Some clients do not query again for
 /// a name that does not exist.
-const REMEMBERED: Duration = Duration::from_secs(600);
-const MAX_REMEMBERED: usize = 1_024;
+const SERVICE_RETENTION: Duration = Duration::from_secs(600);
+const MAX_RETAINED_SERVICES: usize = 1_024;
 
 /// The services and members of one snapshot.
 pub(super) struct Directory {
     snapshot: Arc<Snapshot>,
     services: Tree<Offered>,
-    /// The place of each member in the snapshot, or none if several members have the name. Most questions are about services,
+    /// The place of each member in the snapshot, or none if several members have the name. Most queries are about services,
     /// so this is made when somebody asks for a member.
     members: OnceLock<Tree<Option<usize>>>,
 }
@@ -37,7 +37,7 @@ pub(super) struct Instance<'a> {
     /// The priority of its SRV record: 1 if it is near, 2 if not, 3 if its member is suspected.
     pub(super) priority: u16,
     /// The place among instances of the same priority: the smallest comes first.
-    lot: f64,
+    sort_key: f64,
 }
 
 impl Directory {
@@ -68,8 +68,8 @@ impl Directory {
 
     /// Returns the running instances for a name before `service.DOMAIN`, in the order in which clients should take them. None
     /// if there is no such name.
-    pub(super) fn instances(&self, asked: &str) -> Option<Vec<Instance<'_>>> {
-        if let Some((name, protocol)) = asked.rsplit_once("._")
+    pub(super) fn instances(&self, queried: &str) -> Option<Vec<Instance<'_>>> {
+        if let Some((name, protocol)) = queried.rsplit_once("._")
             && let Some(name) = name.strip_prefix('_')
         {
             // `_NAME._tcp` as in RFC 2782. Consul allows a tag instead of the protocol.
@@ -77,18 +77,18 @@ impl Directory {
             return self.select(self.services.get(name)?, tag);
         }
         // The name of a service may have dots, so the longest one counts. A tag stands before it.
-        let mut name = asked;
+        let mut name = queried;
         loop {
             if let Some(service) = self.services.get(name) {
-                let tag = asked.strip_suffix(name).and_then(|before| before.strip_suffix('.'));
+                let tag = queried.strip_suffix(name).and_then(|before| before.strip_suffix('.'));
                 return self.select(service, tag);
             }
             let Some((_, shorter)) = name.split_once('.') else { break };
             name = shorter;
         }
         // Some resolvers ask for `_tcp` before they ask for `_billing._tcp`.
-        let is_protocol = asked.starts_with('_') && !asked.contains('.');
-        (is_protocol || self.services.has_below(asked)).then(Vec::new)
+        let is_protocol = queried.starts_with('_') && !queried.contains('.');
+        (is_protocol || self.services.has_below(queried)).then(Vec::new)
     }
 
     /// Returns the running instances with this tag. None if no instance has the tag, in whatever status.
@@ -105,11 +105,16 @@ impl Directory {
             // An instance with the weight 0 gets no requests.
             if service.status == ServiceStatus::Running && service.weight > 0 {
                 let priority = self.priority(member);
-                instances.push(Instance { member, service, priority, lot: draw(service.weight) });
+                instances.push(Instance {
+                    member,
+                    service,
+                    priority,
+                    sort_key: draw(service.weight),
+                });
             }
         }
         instances.sort_unstable_by(|a, b| {
-            a.priority.cmp(&b.priority).then_with(|| a.lot.total_cmp(&b.lot))
+            a.priority.cmp(&b.priority).then_with(|| a.sort_key.total_cmp(&b.sort_key))
         });
         is_known.then_some(instances)
     }
@@ -211,8 +216,8 @@ impl Tree<Offered> {
         let mut remembered = 0;
         for (name, offered) in &last.0 {
             let gone_since = offered.gone_since.unwrap_or(now);
-            let is_forgotten = now.duration_since(gone_since) >= REMEMBERED;
-            if self.0.contains_key(name) || is_forgotten || remembered == MAX_REMEMBERED {
+            let is_forgotten = now.duration_since(gone_since) >= SERVICE_RETENTION;
+            if self.0.contains_key(name) || is_forgotten || remembered == MAX_RETAINED_SERVICES {
                 continue;
             }
             remembered += 1;

@@ -54,7 +54,7 @@ impl NameServer {
             assert!(transport == Transport::Tcp || answer.len() <= 1232);
             let read = Message::from_vec(&answer).expect("a valid answer");
             assert_eq!(read.metadata.message_type, MessageType::Response);
-            assert_eq!(answer[..2], message[..2], "the number of the question");
+            assert_eq!(answer[..2], message[..2], "the number of the query");
         }
     }
 }

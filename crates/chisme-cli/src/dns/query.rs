@@ -1,7 +1,7 @@
 //! Parses a DNS query, and rejects malformed ones (RFC 1035, section 4).
 
 use hickory_proto::op::{
-    Edns, Header, HeaderCounts, Message, MessageType, Metadata, OpCode, Query, ResponseCode,
+    Edns, Header, HeaderCounts, Message, MessageType, Metadata, OpCode, ResponseCode,
 };
 use hickory_proto::rr::{DNSClass, RecordType};
 use hickory_proto::serialize::binary::{BinDecodable, BinDecoder, BinEncodable, BinEncoder};
@@ -15,27 +15,27 @@ pub(super) const MAX_UDP_BYTES: u16 = 1232;
 /// The longest answer by TCP.
 const MAX_TCP_BYTES: usize = u16::MAX as usize;
 
-/// How a question has arrived.
+/// How a query has arrived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Transport {
     Udp,
     Tcp,
 }
 
-/// A question.
-pub(super) struct Question {
+/// A query.
+pub(super) struct Query {
     /// The name in lower case. A character stands for each byte, so both have the same length.
     pub(super) name: String,
     pub(super) kind: RecordType,
     class: DNSClass,
-    /// The question as the client has written it. Many clients check that the answer repeats it.
+    /// The query as the client has written it. Many clients check that the answer repeats it.
     pub(super) section: Vec<u8>,
     pub(super) request: Metadata,
     pub(super) edns: Option<Edns>,
 }
 
-impl Question {
-    /// Returns why this server does not answer, if it never answers such questions.
+impl Query {
+    /// Returns why this server does not answer, if it never answers such queries.
     pub(super) fn refusal(&self) -> Option<ResponseCode> {
         if self.edns.as_ref().is_some_and(|edns| edns.version() > 0) {
             return Some(ResponseCode::BADVERS);
@@ -60,8 +60,8 @@ impl Question {
 /// Reads a message.
 ///
 /// # Errors
-/// The answer to a message that has no question, or none if it deserves no answer.
-pub(super) fn read(message: &[u8]) -> Result<Question, Option<Vec<u8>>> {
+/// The answer to a message that has no query, or none if it deserves no answer.
+pub(super) fn read(message: &[u8]) -> Result<Query, Option<Vec<u8>>> {
     let mut decoder = BinDecoder::new(message);
     let Ok(header) = Header::read(&mut decoder) else { return Err(None) };
     if header.metadata.message_type == MessageType::Response {
@@ -71,22 +71,22 @@ pub(super) fn read(message: &[u8]) -> Result<Question, Option<Vec<u8>>> {
     if header.metadata.op_code != OpCode::Query {
         return Err(Some(refuse(&header.metadata, ResponseCode::NotImp)));
     }
-    read_question(&header, &mut decoder)
+    read_query(&header, &mut decoder)
         .ok_or_else(|| Some(refuse(&header.metadata, ResponseCode::FormErr)))
 }
 
-fn read_question(header: &Header, decoder: &mut BinDecoder<'_>) -> Option<Question> {
+fn read_query(header: &Header, decoder: &mut BinDecoder<'_>) -> Option<Query> {
     let counts = header.counts;
     if (counts.queries, counts.answers, counts.authorities) != (1, 0, 0) {
         return None;
     }
-    let query = Query::read(decoder).ok()?;
+    let parsed = hickory_proto::op::Query::read(decoder).ok()?;
     let additionals = usize::from(counts.additionals);
     let (_, edns, _) =
         Message::read_records(decoder, additionals, true, header.metadata.op_code).ok()?;
     let mut name = String::new();
     let mut section = Vec::new();
-    for label in query.name.iter() {
+    for label in parsed.name.iter() {
         if !name.is_empty() {
             name.push('.');
         }
@@ -99,12 +99,12 @@ fn read_question(header: &Header, decoder: &mut BinDecoder<'_>) -> Option<Questi
         section.extend_from_slice(label);
     }
     section.push(0);
-    section.extend_from_slice(&u16::from(query.query_type).to_be_bytes());
-    section.extend_from_slice(&u16::from(query.query_class).to_be_bytes());
-    Some(Question {
+    section.extend_from_slice(&u16::from(parsed.query_type).to_be_bytes());
+    section.extend_from_slice(&u16::from(parsed.query_class).to_be_bytes());
+    Some(Query {
         name,
-        kind: query.query_type,
-        class: query.query_class,
+        kind: parsed.query_type,
+        class: parsed.query_class,
         section,
         request: header.metadata,
         edns,

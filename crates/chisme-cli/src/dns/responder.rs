@@ -12,12 +12,12 @@ use super::response;
 use super::zone::Zone;
 use crate::config::dns_domain::Domain;
 
-/// Answers questions.
+/// Answers queries.
 pub(super) struct Responder {
     zone: Zone,
     /// Returns what the agent knows now.
     view: Box<dyn Fn() -> Arc<Snapshot> + Send + Sync>,
-    /// The directory of the last question. It is built again if the view has changed since.
+    /// The directory of the last query. It is built again if the view has changed since.
     directory: Mutex<Option<Arc<Directory>>>,
 }
 
@@ -35,13 +35,13 @@ impl Responder {
 
     /// Returns the answer to a message, or none if it deserves none.
     pub(super) fn answer(&self, message: &[u8], transport: Transport) -> Option<Vec<u8>> {
-        let question = match query::read(message) {
-            Ok(question) => question,
+        let query = match query::read(message) {
+            Ok(query) => query,
             Err(refusal) => return refusal,
         };
-        let limit = question.limit(transport);
-        let answer = self.zone.answer(&self.directory(), &question, limit);
-        Some(response::write(&question, &answer, &self.zone, transport))
+        let limit = query.limit(transport);
+        let answer = self.zone.answer(&self.directory(), &query, limit);
+        Some(response::write(&query, &answer, &self.zone, transport))
     }
 
     fn directory(&self) -> Arc<Directory> {

@@ -1,4 +1,4 @@
-//! Reads questions, and writes answers (RFC 1035, section 4).
+//! Reads queries, and writes answers (RFC 1035, section 4).
 //!
 //! hickory reads what clients send. It does not write the answers, because it compresses at most 120 names of a message. Then
 //! an answer over TCP has room for 1,400 addresses. Here, it has room for 4,000.
@@ -8,10 +8,10 @@ use std::net::IpAddr;
 use hickory_proto::op::{Edns, HeaderCounts, Metadata, ResponseCode};
 use hickory_proto::rr::{DNSClass, RecordType};
 
-use super::query::{MAX_UDP_BYTES, Question, Transport, header, read};
+use super::query::{MAX_UDP_BYTES, Query, Transport, header, read};
 use super::zone::{Answer, Record, Target, Zone};
 
-/// The length of a header, and the place of the name that was asked for.
+/// The length of a header, and the place of the name that was queried.
 const HEADER_BYTES: usize = 12;
 
 /// The highest place in a message that a pointer can name.
@@ -23,15 +23,10 @@ const SOA_TIMES: [u32; 4] = [1, 3600, 600, 86400];
 
 /// Writes an answer. If not all records fit, it has some of them, each with its addresses. By UDP, the client is told so and
 /// asks again by TCP.
-pub(super) fn write(
-    question: &Question,
-    answer: &Answer,
-    zone: &Zone,
-    transport: Transport,
-) -> Vec<u8> {
-    let opt = question.edns.as_ref().map(|edns| opt(edns, answer.code)).unwrap_or_default();
-    let start = HEADER_BYTES + question.section.len();
-    let room = question.limit(transport) - start - opt.len();
+pub(super) fn write(query: &Query, answer: &Answer, zone: &Zone, transport: Transport) -> Vec<u8> {
+    let opt = query.edns.as_ref().map(|edns| opt(edns, answer.code)).unwrap_or_default();
+    let start = HEADER_BYTES + query.section.len();
+    let room = query.limit(transport) - start - opt.len();
     let mut records = Records::new(zone.ttl);
     let mut additional = Records::new(zone.ttl);
     let mut is_complete = true;
@@ -40,8 +35,8 @@ pub(super) fn write(
         let additional_end = additional.end();
         match record {
             Record::Address(ip) => records.push_address(&pointer(HEADER_BYTES), *ip),
-            Record::Start => records.push_start(HEADER_BYTES, question, zone),
-            Record::Target(target) => {
+            Record::Soa => records.push_start(HEADER_BYTES, query, zone),
+            Record::Srv(target) => {
                 let name = labels(&target.name);
                 records.push_target(target, &name);
                 // The name stands at the end of the record. A pointer reaches only the first part of a long answer.
@@ -63,38 +58,36 @@ pub(super) fn write(
     if answer.records.is_empty()
         && let Some(zone_at) = answer.zone_at
     {
-        records.push_start(HEADER_BYTES + zone_at, question, zone);
+        records.push_start(HEADER_BYTES + zone_at, query, zone);
         counts.authorities = 1;
     }
     counts.additionals = additional.count + u16::from(!opt.is_empty());
-    let mut metadata = Metadata::response_from_request(&question.request);
+    let mut metadata = Metadata::response_from_request(&query.request);
     metadata.response_code = answer.code;
     metadata.authoritative = answer.zone_at.is_some();
     // `nslookup` and `host` go on to the next server without it. Other names are refused, and shall go on.
     metadata.recursion_available = answer.zone_at.is_some();
     metadata.truncation = !is_complete && transport == Transport::Udp;
     let header = header(metadata, counts);
-    [&header, &question.section, &records.bytes, &additional.bytes, &opt]
-        .map(Vec::as_slice)
-        .concat()
+    [&header, &query.section, &records.bytes, &additional.bytes, &opt].map(Vec::as_slice).concat()
 }
 
 /// Returns an empty answer that tells the client to retry over TCP. None if it would be longer than the message.
 pub(super) fn truncated(message: &[u8]) -> Option<Vec<u8>> {
-    let question = match read(message) {
-        Ok(question) => question,
+    let query = match read(message) {
+        Ok(query) => query,
         Err(refusal) => return refusal,
     };
     let code = ResponseCode::NoError;
-    let opt = question.edns.as_ref().map(|edns| opt(edns, code)).unwrap_or_default();
-    let mut metadata = Metadata::response_from_request(&question.request);
+    let opt = query.edns.as_ref().map(|edns| opt(edns, code)).unwrap_or_default();
+    let mut metadata = Metadata::response_from_request(&query.request);
     metadata.truncation = true;
     // Some resolvers take an empty answer without these flags for a referral, and do not retry.
     metadata.authoritative = true;
     metadata.recursion_available = true;
     let additionals = u16::from(!opt.is_empty());
     let header = header(metadata, HeaderCounts { queries: 1, additionals, ..Default::default() });
-    let answer = [header, question.section, opt].concat();
+    let answer = [header, query.section, opt].concat();
     (answer.len() <= message.len()).then_some(answer)
 }
 
@@ -116,11 +109,11 @@ fn labels(name: &str) -> Vec<u8> {
 }
 
 /// Returns an OPT record, which answers that of the client (RFC 6891).
-fn opt(asked: &Edns, code: ResponseCode) -> Vec<u8> {
+fn opt(queried: &Edns, code: ResponseCode) -> Vec<u8> {
     let mut opt = vec![0];
     opt.extend_from_slice(&u16::from(RecordType::OPT).to_be_bytes());
     opt.extend_from_slice(&MAX_UDP_BYTES.to_be_bytes());
-    let wants_signatures = if asked.flags().dnssec_ok { 0x80 } else { 0 };
+    let wants_signatures = if queried.flags().dnssec_ok { 0x80 } else { 0 };
     opt.extend_from_slice(&[code.high(), 0, wants_signatures, 0]);
     // It has no options.
     opt.extend_from_slice(&[0, 0]);
@@ -183,9 +176,9 @@ impl Records {
         }
     }
 
-    /// Adds the SOA record of the zone whose name is at `place`, within the name that was asked for.
-    fn push_start(&mut self, place: usize, question: &Question, zone: &Zone) {
-        let domain = pointer(HEADER_BYTES + question.name.len() - zone.domain.len());
+    /// Adds the SOA record of the zone whose name is at `place`, within the name that was queried.
+    fn push_start(&mut self, place: usize, query: &Query, zone: &Zone) {
+        let domain = pointer(HEADER_BYTES + query.name.len() - zone.domain.len());
         let mut data = b"\x02ns".to_vec();
         data.extend_from_slice(&domain);
         data.extend_from_slice(b"\x0ahostmaster");

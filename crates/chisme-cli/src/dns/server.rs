@@ -28,13 +28,13 @@ use crate::process::panics;
 /// The maximum number of TCP connections.
 pub(super) const MAX_CONNECTIONS: usize = 128;
 
-/// How long a TCP client may take for its next question, and to read an answer.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// How long a TCP client may take for its next query, and to read an answer.
+const TCP_TIMEOUT: Duration = Duration::from_secs(10);
 
 const RATE_LIMITED_METRIC: &str = "chisme_dns_rate_limited_total";
 
-/// The longest question by TCP in bytes. Those of usual clients have less than 512.
-const MAX_QUESTION_BYTES: usize = 4096;
+/// The longest query by TCP in bytes. Those of usual clients have less than 512.
+const MAX_QUERY_BYTES: usize = 4096;
 
 /// The kernel may hand over several datagrams of a client at once. Together they have at most so many bytes.
 const MAX_RECEIVED_BYTES: usize = 1 << 16;
@@ -163,8 +163,8 @@ async fn answer_datagrams(udp: UdpSocket, messages: UdpSocketState, mut responde
             continue;
         }
         let [RecvMeta { addr, len, stride, dst_ip, .. }] = found;
-        for question in buffer[..len].chunks(stride.max(1)) {
-            let answer = panics::isolate(|| responder.answer(question, addr.ip().to_canonical()));
+        for query in buffer[..len].chunks(stride.max(1)) {
+            let answer = panics::isolate(|| responder.answer(query, addr.ip().to_canonical()));
             let Ok(Some(answer)) = answer else { continue };
             let datagram = Transmit {
                 destination: addr,
@@ -191,27 +191,27 @@ async fn answer_connections(listener: TcpListener, clients: Clients, respond: Ar
     served.await;
 }
 
-/// Answers the questions of a connection, one after the other (RFC 7766). Ends if the client closes it.
+/// Answers the queries of a connection, one after the other (RFC 7766). Ends if the client closes it.
 async fn answer_connection(
     mut stream: TcpStream,
     client: Client,
     respond: Arc<Respond>,
 ) -> io::Result<()> {
     loop {
-        let len = usize::from(timeout(PATIENCE, stream.read_u16()).await??);
-        if len > MAX_QUESTION_BYTES {
+        let len = usize::from(timeout(TCP_TIMEOUT, stream.read_u16()).await??);
+        if len > MAX_QUERY_BYTES {
             return Err(io::ErrorKind::InvalidData.into());
         }
-        let mut question = vec![0; len];
-        timeout(PATIENCE, stream.read_exact(&mut question)).await??;
+        let mut query = vec![0; len];
+        timeout(TCP_TIMEOUT, stream.read_exact(&mut query)).await??;
         let respond = Arc::clone(&respond);
-        let answer = client.run(move || respond(&question, Transport::Tcp)).await;
+        let answer = client.run(move || respond(&query, Transport::Tcp)).await;
         let Ok(Some(answer)) = answer else {
             return Err(io::ErrorKind::InvalidData.into());
         };
         let len = u16::try_from(answer.len()).expect("answers are not longer");
         let framed = [&len.to_be_bytes(), answer.as_slice()].concat();
         drop(answer);
-        timeout(PATIENCE, stream.write_all(&framed)).await??;
+        timeout(TCP_TIMEOUT, stream.write_all(&framed)).await??;
     }
 }

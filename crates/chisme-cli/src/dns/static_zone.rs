@@ -19,7 +19,7 @@ use crate::config::dns_domain::Domain;
 const TTL: Duration = Duration::from_secs(5);
 
 /// A DNS server for one zone, on a free port of loopback. Its records can change while it runs.
-pub(crate) struct FixedZone {
+pub(crate) struct StaticZone {
     /// The address of the server, for both UDP and TCP.
     pub(crate) addr: SocketAddr,
     entries: Arc<Mutex<Vec<Entry>>>,
@@ -32,7 +32,7 @@ pub(crate) struct Entry {
     record: Record,
 }
 
-impl FixedZone {
+impl StaticZone {
     /// Starts a server for an empty zone.
     pub(crate) async fn start(domain: &str) -> anyhow::Result<Self> {
         let domain = Domain::parse(domain).context("the zone needs a valid name")?;
@@ -58,23 +58,23 @@ impl FixedZone {
 
 /// Returns the answer to a message, or none if it deserves none.
 fn answer(zone: &Zone, entries: &[Entry], message: &[u8], transport: Transport) -> Option<Vec<u8>> {
-    let question = match query::read(message) {
-        Ok(question) => question,
+    let query = match query::read(message) {
+        Ok(query) => query,
         Err(refusal) => return refusal,
     };
     let mut answer = Answer { code: ResponseCode::Refused, records: Vec::new(), zone_at: None };
-    if question.refusal().is_none() && before(&question.name, &zone.domain).is_some() {
-        let mut is_known = question.name == zone.domain;
-        for entry in entries.iter().filter(|entry| entry.name == question.name) {
+    if query.refusal().is_none() && before(&query.name, &zone.domain).is_some() {
+        let mut is_known = query.name == zone.domain;
+        for entry in entries.iter().filter(|entry| entry.name == query.name) {
             is_known = true;
-            if entry.kind() == question.kind {
+            if entry.kind() == query.kind {
                 answer.records.push(entry.record.clone());
             }
         }
         answer.code = if is_known { ResponseCode::NoError } else { ResponseCode::NXDomain };
-        answer.zone_at = Some(question.name.len() - zone.domain.len());
+        answer.zone_at = Some(query.name.len() - zone.domain.len());
     }
-    Some(response::write(&question, &answer, zone, transport))
+    Some(response::write(&query, &answer, zone, transport))
 }
 
 impl Entry {
@@ -88,15 +88,15 @@ impl Entry {
         let name_of_target = target.to_owned();
         let target =
             Target { priority: 0, weight: 0, port, name: name_of_target, addrs: Vec::new() };
-        Self { name: name.to_owned(), record: Record::Target(target) }
+        Self { name: name.to_owned(), record: Record::Srv(target) }
     }
 
     const fn kind(&self) -> RecordType {
         match &self.record {
             Record::Address(IpAddr::V4(_)) => RecordType::A,
             Record::Address(IpAddr::V6(_)) => RecordType::AAAA,
-            Record::Target(_) => RecordType::SRV,
-            Record::Start => RecordType::SOA,
+            Record::Srv(_) => RecordType::SRV,
+            Record::Soa => RecordType::SOA,
         }
     }
 }

@@ -92,26 +92,26 @@ fn name(text: &str) -> Name {
     Name::from_labels(labels.iter().map(Vec::as_slice)).expect("a name")
 }
 
-/// Returns a question. `payload` is what the client can receive by UDP, if it says so.
-fn question(asked: &str, kind: RecordType, payload: Option<u16>) -> Vec<u8> {
+/// Returns a query. `payload` is what the client can receive by UDP, if it says so.
+fn query(queried: &str, kind: RecordType, payload: Option<u16>) -> Vec<u8> {
     let mut message = Message::query();
-    message.add_query(Query::query(name(asked), kind));
+    message.add_query(Query::query(name(queried), kind));
     if let Some(payload) = payload {
         let mut edns = Edns::new();
         edns.set_max_payload(payload);
         message.set_edns(edns);
     }
-    message.to_vec().expect("a question")
+    message.to_vec().expect("a query")
 }
 
-fn ask(
+fn resolve(
     responder: &Responder,
-    asked: &str,
+    queried: &str,
     kind: RecordType,
     transport: Transport,
     payload: Option<u16>,
 ) -> Message {
-    let answer = responder.answer(&question(asked, kind, payload), transport).expect("an answer");
+    let answer = responder.answer(&query(queried, kind, payload), transport).expect("an answer");
     let limit = match transport {
         Transport::Udp => payload.unwrap_or(512).min(1232),
         Transport::Tcp => u16::MAX,
@@ -122,8 +122,8 @@ fn ask(
     answer
 }
 
-fn tcp(responder: &Responder, asked: &str, kind: RecordType) -> Message {
-    ask(responder, asked, kind, Transport::Tcp, None)
+fn tcp(responder: &Responder, queried: &str, kind: RecordType) -> Message {
+    resolve(responder, queried, kind, Transport::Tcp, None)
 }
 
 fn ips(records: &[hickory_proto::rr::Record]) -> Vec<IpAddr> {
@@ -132,17 +132,17 @@ fn ips(records: &[hickory_proto::rr::Record]) -> Vec<IpAddr> {
 }
 
 #[test]
-fn strange_questions_have_their_answers() {
+fn unusual_queries_get_the_expected_responses() {
     let responder = responder(0, cluster());
     let mut count = 0;
     for line in include_str!("queries.zone").lines() {
         if line.is_empty() || line.starts_with(';') {
             continue;
         }
-        let [asked, kind, code, records] = line.split_whitespace().collect::<Vec<_>>()[..] else {
+        let [queried, kind, code, records] = line.split_whitespace().collect::<Vec<_>>()[..] else {
             panic!("{line}")
         };
-        let answer = tcp(&responder, asked, kind.parse().expect(line));
+        let answer = tcp(&responder, queried, kind.parse().expect(line));
         let found = match answer.metadata.response_code {
             ResponseCode::NoError => "NOERROR",
             ResponseCode::NXDomain => "NXDOMAIN",
@@ -150,9 +150,13 @@ fn strange_questions_have_their_answers() {
             other => panic!("{line}: {other}"),
         };
         assert_eq!((found, answer.answers.len().to_string().as_str()), (code, records), "{line}");
-        assert_eq!(answer.queries[0].name.to_ascii(), name(asked).to_ascii(), "as it was asked");
-        let has_start = answer.answers.is_empty() && found != "REFUSED";
-        assert_eq!(answer.authorities.len(), usize::from(has_start), "{line}");
+        assert_eq!(
+            answer.queries[0].name.to_ascii(),
+            name(queried).to_ascii(),
+            "as it was queried"
+        );
+        let has_soa = answer.answers.is_empty() && found != "REFUSED";
+        assert_eq!(answer.authorities.len(), usize::from(has_soa), "{line}");
         count += 1;
     }
     assert!(count > 60, "{count}");
@@ -162,13 +166,13 @@ fn strange_questions_have_their_answers() {
 fn answers_belong_to_the_zone_that_is_forwarded() {
     for ttl in [0, 5] {
         let responder = responder(ttl, cluster());
-        for (asked, zone) in [
+        for (queried, zone) in [
             ("nothing.service.chisme.internal.", "service.chisme.internal."),
             ("mail.service.dc1.chisme.internal.", "service.dc1.chisme.internal."),
             ("nobody.node.chisme.internal.", "node.chisme.internal."),
             ("nothing.chisme.internal.", "chisme.internal."),
         ] {
-            let answer = tcp(&responder, asked, RecordType::A);
+            let answer = tcp(&responder, queried, RecordType::A);
             let [start] = &answer.authorities[..] else { panic!("{answer}") };
             assert_eq!(start.name.to_ascii(), zone);
             let RData::SOA(soa) = &start.data else { panic!("{answer}") };
@@ -212,7 +216,7 @@ fn first_instance_follows_weights() {
     let responder = responder(0, members);
     let mut first = 0;
     for _ in 0..4_000 {
-        let answer = ask(&responder, BILLING, RecordType::A, Transport::Udp, None);
+        let answer = resolve(&responder, BILLING, RecordType::A, Transport::Udp, None);
         first += usize::from(ips(&answer.answers)[0] == IpAddr::from([10, 0, 0, 1]));
     }
     assert!((2_850..3_150).contains(&first), "{first}");
@@ -222,7 +226,7 @@ fn first_instance_follows_weights() {
 fn long_answers_have_whole_records() {
     let responder = responder(0, crowd(2_000));
     for (payload, most) in [(None, 28), (Some(4096), 73)] {
-        let answer = ask(&responder, BILLING, RecordType::A, Transport::Udp, payload);
+        let answer = resolve(&responder, BILLING, RecordType::A, Transport::Udp, payload);
         assert!(answer.metadata.truncation);
         assert_eq!(answer.answers.len(), most);
     }
@@ -253,11 +257,11 @@ fn part_of_targets(responder: &Responder) -> Vec<Name> {
 #[test]
 fn broken_messages_do_no_harm() {
     let server = NameServer::start();
-    let question = question("_s._tcp.service.x.", RecordType::SRV, Some(1232));
-    for at in 0..question.len() {
-        server.ask(&question[..at]);
+    let query = query("_s._tcp.service.x.", RecordType::SRV, Some(1232));
+    for at in 0..query.len() {
+        server.ask(&query[..at]);
         for byte in 0..=u8::MAX {
-            let mut broken = question.clone();
+            let mut broken = query.clone();
             broken[at] = byte;
             server.ask(&broken);
         }
@@ -265,12 +269,12 @@ fn broken_messages_do_no_harm() {
     let responder = responder(0, cluster());
     let code =
         |message: &[u8]| responder.answer(message, Transport::Udp).map(|answer| answer[3] & 15);
-    assert_eq!(code(&question[..11]), None, "no header");
-    assert_eq!(code(&question[..20]), Some(1), "half a question");
-    let mut answer = question.clone();
+    assert_eq!(code(&query[..11]), None, "no header");
+    assert_eq!(code(&query[..20]), Some(1), "half a query");
+    let mut answer = query.clone();
     answer[2] |= 0x80;
     assert_eq!(code(&answer), None, "an answer");
-    let mut update = question;
+    let mut update = query;
     update[2] = 5 << 3;
     assert_eq!(code(&update), Some(4), "not implemented");
 }
@@ -283,21 +287,20 @@ async fn oldest_connection_makes_room() {
     sockets
         .serve(move |message, transport| responder.answer(message, transport))
         .expect("it starts");
-    let question = question(BILLING, RecordType::A, None);
+    let query = query(BILLING, RecordType::A, None);
 
     let udp = UdpSocket::bind("127.0.0.1:0").await.expect("a free port");
-    udp.send_to(&question, addr).await.expect("sent");
+    udp.send_to(&query, addr).await.expect("sent");
     let mut answer = [0; 512];
     let (len, from) = udp.recv_from(&mut answer).await.expect("an answer");
     assert_eq!(from, addr);
     assert_eq!(Message::from_vec(&answer[..len]).expect("valid").answers.len(), 4);
 
-    let framed =
-        [&u16::try_from(question.len()).expect("short").to_be_bytes(), &question[..]].concat();
+    let framed = [&u16::try_from(query.len()).expect("short").to_be_bytes(), &query[..]].concat();
     let mut connections = Vec::new();
     for _ in 0..=MAX_CONNECTIONS {
         let mut connection = TcpStream::connect(addr).await.expect("it listens");
-        // Two questions in one packet.
+        // Two queries in one packet.
         connection.write_all(&[&framed[..], &framed[..]].concat()).await.expect("sent");
         for _ in 0..2 {
             let len = connection.read_u16().await.expect("an answer");

@@ -1,4 +1,4 @@
-//! Decides what the answer to a question is.
+//! Chooses the records and the response code for a query.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -9,7 +9,7 @@ use hickory_proto::rr::RecordType;
 
 use super::directory::{Directory, Instance};
 use super::names;
-use super::query::Question;
+use super::query::Query;
 use crate::config::dns_domain::Domain;
 
 /// The names below a domain.
@@ -36,7 +36,7 @@ enum Content {
 /// An answer, before it is written.
 pub(super) struct Answer {
     pub(super) code: ResponseCode,
-    /// Records of the name that was asked for.
+    /// Records of the name that was queried.
     pub(super) records: Vec<Record>,
     /// Where in this name the zone begins that it belongs to, in bytes. None if it belongs to another server.
     pub(super) zone_at: Option<usize>,
@@ -48,9 +48,9 @@ pub(super) enum Record {
     /// A or AAAA.
     Address(IpAddr),
     /// SRV, with the addresses of its target.
-    Target(Target),
+    Srv(Target),
     /// SOA.
-    Start,
+    Soa,
 }
 
 /// Where to reach an instance of a service.
@@ -78,15 +78,10 @@ impl Zone {
         Self { domain, ttl: u32::try_from(ttl.as_secs()).unwrap_or(u32::MAX), branches }
     }
 
-    /// Answers a question. The answer may have a few more records than fit into `limit` bytes.
-    pub(super) fn answer(
-        &self,
-        directory: &Directory,
-        question: &Question,
-        limit: usize,
-    ) -> Answer {
-        let name = question.name.as_str();
-        if let Some(code) = question.refusal() {
+    /// Answers a query. The answer may have a few more records than fit into `limit` bytes.
+    pub(super) fn answer(&self, directory: &Directory, query: &Query, limit: usize) -> Answer {
+        let name = query.name.as_str();
+        if let Some(code) = query.refusal() {
             return Answer { code, records: Vec::new(), zone_at: None };
         }
         if before(name, &self.domain).is_none() {
@@ -98,13 +93,13 @@ impl Zone {
         for branch in &self.branches {
             if let Some(name) = before(name, &branch.domain) {
                 zone = &branch.domain;
-                records = self.find(directory, branch.has, name, question.kind, limit);
+                records = self.find(directory, branch.has, name, query.kind, limit);
                 break;
             }
         }
         if name == zone {
-            let has_start = matches!(question.kind, RecordType::SOA | RecordType::ANY);
-            records = Some(if has_start { vec![Record::Start] } else { Vec::new() });
+            let has_soa = matches!(query.kind, RecordType::SOA | RecordType::ANY);
+            records = Some(if has_soa { vec![Record::Soa] } else { Vec::new() });
         }
         if records.is_none() && self.branches.iter().any(|b| before(&b.domain, name).is_some()) {
             // There are longer names that end with this one.
@@ -125,7 +120,7 @@ impl Zone {
         limit: usize,
     ) -> Option<Vec<Record>> {
         // One more than fits shows that the answer is not complete.
-        let most = limit / SMALLEST_RECORD + 1;
+        let most = limit / MIN_RECORD_BYTES + 1;
         match content {
             Content::Members => {
                 let members = directory.member(name)?;
@@ -135,7 +130,7 @@ impl Zone {
             Content::Services if kind == RecordType::SRV => {
                 let instances = directory.instances(name)?;
                 let targets = instances.iter().filter_map(|instance| self.target(instance));
-                Some(targets.take(most).map(Record::Target).collect())
+                Some(targets.take(most).map(Record::Srv).collect())
             }
             Content::Services => {
                 let instances = directory.instances(name)?;
@@ -164,13 +159,13 @@ fn addresses(addrs: impl Iterator<Item = IpAddr>, kind: RecordType, most: usize)
     let mut known = BTreeSet::new();
     let mut records = Vec::new();
     for addr in addrs {
-        let is_asked_for = match kind {
+        let is_queried = match kind {
             RecordType::A => addr.is_ipv4(),
             RecordType::AAAA => addr.is_ipv6(),
             RecordType::ANY => true,
             _ => false,
         };
-        if is_asked_for && known.insert(addr) {
+        if is_queried && known.insert(addr) {
             records.push(Record::Address(addr));
         }
         if records.len() == most {
@@ -187,4 +182,4 @@ pub(super) fn before<'a>(name: &'a str, domain: &str) -> Option<&'a str> {
 }
 
 /// The length of an A record, the smallest one.
-pub(super) const SMALLEST_RECORD: usize = 16;
+pub(super) const MIN_RECORD_BYTES: usize = 16;

@@ -7,7 +7,7 @@ use axum::http::uri::Authority;
 use axum::http::{HeaderMap, Method, header};
 
 /// The paths that only the Unix socket has.
-const OWNER_ONLY: [&str; 2] = ["/v1/keys", "/v1/block"];
+const OWNER_ONLY_PATHS: [&str; 2] = ["/v1/keys", "/v1/block"];
 
 /// The rights of the clients of a listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,7 +32,7 @@ pub(super) fn refusal(access: Access, request: &Request) -> Option<&'static str>
             "this address answers only requests to localhost, or to an IP address: a proxy must send such a Host header",
         );
     }
-    if OWNER_ONLY.iter().any(|path| request.uri().path().starts_with(path)) {
+    if OWNER_ONLY_PATHS.iter().any(|path| request.uri().path().starts_with(path)) {
         return Some("this is only allowed on the Unix socket");
     }
     if matches!(*request.method(), Method::GET | Method::HEAD | Method::OPTIONS) {

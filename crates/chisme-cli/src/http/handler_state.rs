@@ -9,7 +9,7 @@ use crate::agent::state::AgentState;
 
 /// The state that the handlers share.
 #[derive(Clone)]
-pub(super) struct Shared {
+pub(super) struct HandlerState {
     pub(super) agent: Arc<AgentState>,
     /// Held while the node is asked for its status, so that readers do not fill the node's request queue.
     pub(super) reporting: Arc<Mutex<()>>,

@@ -10,7 +10,7 @@ use axum::response::{IntoResponse, Response};
 use chisme::{Cluster, Instance, Snapshot};
 use serde::Serialize;
 
-use super::response_memory::Retained;
+use super::response_memory::ResponseMemory;
 
 /// Responds with a list from a snapshot of `cluster`. `row` makes the row for a key when the client has read the rows before it, or leaves it out.
 ///
@@ -26,7 +26,7 @@ where
     R: Serialize,
 {
     keys.shrink_to_fit();
-    let retained = Retained::new(cluster, &snapshot, size_of_val(keys.as_slice()));
+    let retained = ResponseMemory::new(cluster, &snapshot, size_of_val(keys.as_slice()));
     let rows = keys.into_iter().filter_map(move |key| row(&snapshot, key));
     let parts = json_array(rows).map(Ok::<_, Infallible>);
     let body = Body::from_stream(futures_util::stream::iter(parts));

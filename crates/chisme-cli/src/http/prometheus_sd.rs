@@ -1,4 +1,4 @@
-//! The form of Prometheus' HTTP service discovery, `http_sd_configs`.
+//! Prometheus' HTTP service discovery, `http_sd_configs`.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -8,13 +8,13 @@ use axum::response::Response;
 use chisme::Instance;
 use serde::Serialize;
 
-use super::handler_state::Shared;
+use super::handler_state::HandlerState;
 use super::json_list::list;
 use super::service_entries::{entries, keys};
 
 /// The start of all labels. Prometheus drops labels that start with `__` after relabeling, so a tag that changes does not start
 /// new time series unless the user has asked for it.
-const PREFIX: &str = "__meta_chisme_";
+const LABEL_PREFIX: &str = "__meta_chisme_";
 
 /// An instance of a service, with its labels.
 #[derive(Debug, Serialize)]
@@ -24,20 +24,20 @@ struct TargetGroup {
 }
 
 /// Answers with the instances of all services.
-pub(super) async fn targets(State(shared): State<Shared>) -> Response {
+pub(super) async fn targets(State(shared): State<HandlerState>) -> Response {
     answer(&shared, None)
 }
 
 /// Answers with the instances of one service.
 pub(super) async fn targets_of_service(
-    State(shared): State<Shared>,
+    State(shared): State<HandlerState>,
     Path(name): Path<String>,
 ) -> Response {
     answer(&shared, Some(&name))
 }
 
 /// Lists instances in any status, because the metrics of a service that fails are the most interesting ones.
-fn answer(shared: &Shared, name: Option<&str>) -> Response {
+fn answer(shared: &HandlerState, name: Option<&str>) -> Response {
     let snapshot = shared.agent.cluster.snapshot();
     let keys = keys(&entries(&snapshot, name));
     list(&shared.agent.cluster, snapshot, keys, |snapshot, key| {
@@ -51,10 +51,10 @@ impl TargetGroup {
         let addr = instance.addr()?;
         let Instance { member, service } = instance;
         let mut labels = BTreeMap::from([
-            (format!("{PREFIX}service"), service.name),
-            (format!("{PREFIX}node"), member.name.to_string()),
-            (format!("{PREFIX}status"), service.status.to_string()),
-            (format!("{PREFIX}version"), service.version),
+            (format!("{LABEL_PREFIX}service"), service.name),
+            (format!("{LABEL_PREFIX}node"), member.name.to_string()),
+            (format!("{LABEL_PREFIX}status"), service.status.to_string()),
+            (format!("{LABEL_PREFIX}version"), service.version),
         ]);
         for (key, value) in &member.record.tags {
             labels.insert(label("tag", key), value.clone());
@@ -69,7 +69,7 @@ impl TargetGroup {
 /// Returns the label for a key. Prometheus allows ASCII letters, digits and `_` in it.
 fn label(kind: &str, key: &str) -> String {
     let key = key.replace(|character: char| !character.is_ascii_alphanumeric(), "_");
-    format!("{PREFIX}{kind}_{key}")
+    format!("{LABEL_PREFIX}{kind}_{key}")
 }
 
 #[cfg(test)]

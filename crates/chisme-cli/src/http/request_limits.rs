@@ -13,13 +13,13 @@ use super::errors::problem;
 use super::server::REQUEST_TIMEOUT;
 
 /// The timeout for preparing an answer: a DNS look-up and 16 ports that do not answer.
-const ANSWER_PATIENCE: Duration = Duration::from_secs(25);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// The maximum size of a request body in bytes: the largest record, with quotes and escapes.
 const MAX_BODY_BYTES: usize = 64 * 1024;
 
 /// Limits the time for receiving the request body and for preparing the answer.
-pub(crate) async fn in_time(request: Request, next: Next) -> Response {
+pub(crate) async fn limit_request(request: Request, next: Next) -> Response {
     let (parts, mut body) = request.into_parts();
     if parts.method.is_safe() {
         // No read has a body, and clients without write access must not fill the memory with one.
@@ -34,10 +34,10 @@ pub(crate) async fn in_time(request: Request, next: Next) -> Response {
         Err(_) => return problem(StatusCode::REQUEST_TIMEOUT, "half a request"),
     };
     let answer = next.run(Request::from_parts(parts, Body::from(body)));
-    match timeout(ANSWER_PATIENCE, answer).await {
+    match timeout(RESPONSE_TIMEOUT, answer).await {
         Ok(response) => response,
         Err(_) => {
-            let error = format!("the agent found no answer within {ANSWER_PATIENCE:?}");
+            let error = format!("the agent found no answer within {RESPONSE_TIMEOUT:?}");
             problem(StatusCode::GATEWAY_TIMEOUT, error)
         }
     }

@@ -20,7 +20,7 @@ const SERVICE_BYTES: usize = 768;
 
 /// The memory of a response body, besides its current chunk. It is an extension of the response.
 #[derive(Clone)]
-pub(super) struct Retained {
+pub(super) struct ResponseMemory {
     cluster: Cluster,
     snapshot: Weak<Snapshot>,
     own_bytes: usize,
@@ -28,7 +28,7 @@ pub(super) struct Retained {
     measured: Instant,
 }
 
-impl Retained {
+impl ResponseMemory {
     /// Returns the estimate for a body that holds the current snapshot of `cluster`, and `own_bytes`.
     pub(super) fn new(cluster: &Cluster, snapshot: &Arc<Snapshot>, own_bytes: usize) -> Self {
         Self {

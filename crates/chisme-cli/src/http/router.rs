@@ -12,10 +12,10 @@ use axum::routing::{MethodRouter, get, post, put};
 use super::access::{Access, refusal};
 use super::consul::catalog;
 use super::errors::problem;
-use super::handler_state::Shared;
+use super::handler_state::HandlerState;
 use super::handlers::{events, keys, members, messages, services, status, tags};
 use super::prometheus_sd;
-use super::request_limits::in_time;
+use super::request_limits::limit_request;
 use super::schedule::schedule;
 use crate::agent::state::AgentState;
 
@@ -31,7 +31,7 @@ pub(crate) fn router(agent: Arc<AgentState>, access: Access) -> Router {
     router
         .fallback(async || problem(StatusCode::NOT_FOUND, "no such path: see /openapi.json"))
         .layer(middleware::from_fn(schedule))
-        .layer(middleware::from_fn(in_time))
+        .layer(middleware::from_fn(limit_request))
         .layer(middleware::from_fn(move |request: Request, next: Next| async move {
             match refusal(access, &request) {
                 Some(why) => problem(StatusCode::FORBIDDEN, why),
@@ -42,7 +42,7 @@ pub(crate) fn router(agent: Arc<AgentState>, access: Access) -> Router {
                 None => next.run(request).await,
             }
         }))
-        .with_state(Shared { agent, reporting: Arc::default(), access })
+        .with_state(HandlerState { agent, reporting: Arc::default(), access })
 }
 
 /// Returns all paths of the router, with parameters as `openapi.json` writes them.
@@ -50,7 +50,7 @@ pub(crate) fn paths() -> Vec<String> {
     routes().into_iter().map(|(path, _)| path.replace("{*", "{")).collect()
 }
 
-fn routes() -> Vec<(&'static str, MethodRouter<Shared>)> {
+fn routes() -> Vec<(&'static str, MethodRouter<HandlerState>)> {
     vec![
         ("/", get(status::page)),
         ("/ready", get(status::ready)),

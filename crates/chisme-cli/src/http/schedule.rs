@@ -11,12 +11,12 @@ use axum::response::{IntoResponse, Response};
 use futures_util::stream::{self, Fuse};
 use futures_util::{FutureExt, StreamExt};
 
-use super::response_memory::Retained;
+use super::response_memory::ResponseMemory;
 use crate::listener::clients::Client;
 use crate::process::panics;
 
 /// The paths that liveness and readiness probes use. Their handlers must stay cheap.
-const PROBES: [&str; 2] = ["/v1/health", "/ready"];
+const PROBE_PATHS: [&str; 2] = ["/v1/health", "/ready"];
 
 /// A chunk of a response ends with the row or event that reaches this size in bytes.
 const CHUNK_BYTES: usize = 8 * 1024;
@@ -26,7 +26,7 @@ struct Chunks {
     body: Fuse<BodyDataStream>,
     client: Client,
     /// None for a stream of events, which holds no snapshot.
-    retained: Option<Retained>,
+    retained: Option<ResponseMemory>,
 }
 
 /// The middleware.
@@ -35,7 +35,7 @@ pub(super) async fn schedule(
     request: Request,
     next: Next,
 ) -> Response {
-    let takes_turns = request.method().is_safe() && !PROBES.contains(&request.uri().path());
+    let takes_turns = request.method().is_safe() && !PROBE_PATHS.contains(&request.uri().path());
     let served = if takes_turns {
         let response = client.drive(next.run(request)).await;
         response.map(|response| send_in_turns(response, client))
@@ -84,7 +84,7 @@ impl Chunks {
     }
 
     fn retained_bytes(&self) -> usize {
-        self.retained.as_ref().map_or(0, Retained::bytes)
+        self.retained.as_ref().map_or(0, ResponseMemory::bytes)
     }
 }
 

@@ -106,7 +106,7 @@ pub(crate) fn bind_http(settings: &Settings) -> anyhow::Result<Option<Http>> {
     let listener = bound.map_err(|error| bind_error(addr, &origin, &error))?;
     let connections = descriptors::affordable(MAX_CONNECTIONS);
     if connections < MAX_CONNECTIONS {
-        let wanted = descriptors::WANTED;
+        let wanted = descriptors::TARGET_LIMIT;
         tracing::warn!(
             "the HTTP API can keep only {connections} connections: raise the limit of open files (ulimit -n) to {wanted}"
         );

@@ -1,4 +1,4 @@
-//! Selects services from a snapshot.
+//! Selects service instances from a snapshot, for the Consul and Prometheus endpoints.
 
 use std::hash::{Hash, Hasher};
 

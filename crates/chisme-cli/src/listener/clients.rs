@@ -26,11 +26,11 @@ pub(crate) struct Clients {
     worker: Worker,
 }
 
-/// The client at the other end of one connection. Its place is free when the last clone is dropped.
+/// The client at the other end of one connection. Its slot is free when the last clone is dropped.
 #[derive(Clone)]
-pub(crate) struct Client(Arc<Place>);
+pub(crate) struct Client(Arc<Slot>);
 
-struct Place {
+struct Slot {
     clients: Clients,
     id: Id,
     turn: Turn,
@@ -109,7 +109,7 @@ impl Clients {
     pub(crate) fn admit(&self, source: Source) -> (Client, oneshot::Receiver<()>) {
         let (evict, evicted) = oneshot::channel();
         let (id, turn) = self.connections.lock().add(source, evict);
-        (Client(Arc::new(Place { clients: self.clone(), id, turn })), evicted)
+        (Client(Arc::new(Slot { clients: self.clone(), id, turn })), evicted)
     }
 }
 
@@ -136,7 +136,7 @@ impl Client {
     }
 }
 
-impl Drop for Place {
+impl Drop for Slot {
     fn drop(&mut self) {
         self.clients.connections.lock().remove(self.id);
     }

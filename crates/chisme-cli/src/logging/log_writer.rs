@@ -17,14 +17,14 @@ use tokio::sync::mpsc::{Receiver, Sender, channel};
 const MAX_WAITING_LINES: usize = 4096;
 
 /// The limit of bytes for which lines are joined. Linux does not mix so few with those of other writers of a pipe.
-const WRITTEN_AT_ONCE: usize = 4096;
+const MAX_WRITE_BYTES: usize = 4096;
 
 /// The stack size of the writer thread.
 const THREAD_STACK_BYTES: usize = 64 * 1024;
 
 /// Sends lines to a thread that writes them. Cheap to clone.
 #[derive(Clone, Debug)]
-pub(crate) struct Lines {
+pub(crate) struct LogWriter {
     queue: Sender<Message>,
     dropped: Arc<AtomicU64>,
 }
@@ -34,7 +34,7 @@ enum Message {
     Flush(SyncSender<()>),
 }
 
-impl Lines {
+impl LogWriter {
     /// Starts a thread that writes to `sink`. It flushes whenever no further line waits.
     pub(crate) fn to(name: &str, sink: impl Write + Send + 'static) -> io::Result<Self> {
         // Unlike the one of the standard library, this channel takes memory only for what waits in it.
@@ -70,7 +70,7 @@ impl Lines {
 
 /// Writes lines until the last sender is dropped. After an error, further lines are discarded.
 fn write_all(sink: impl Write, mut waiting: Receiver<Message>) {
-    let mut sink = BufWriter::with_capacity(WRITTEN_AT_ONCE, sink);
+    let mut sink = BufWriter::with_capacity(MAX_WRITE_BYTES, sink);
     let mut open = true;
     while let Some(message) = waiting.blocking_recv() {
         match message {
@@ -90,7 +90,7 @@ fn write_all(sink: impl Write, mut waiting: Receiver<Message>) {
 }
 
 /// For `tracing`, which writes each log line as a whole.
-impl Write for Lines {
+impl Write for LogWriter {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         self.send(line.to_vec());
         Ok(line.len())
@@ -150,7 +150,7 @@ mod tests {
     #[test]
     fn lines_are_written_in_order() {
         let sink = Shared::default();
-        let lines = Lines::to("test", sink.clone()).expect("started");
+        let lines = LogWriter::to("test", sink.clone()).expect("started");
         lines.send(b"one\n".to_vec());
         lines.send(b"two\n".to_vec());
         lines.flush(Duration::from_secs(10));
@@ -160,10 +160,10 @@ mod tests {
     #[test]
     fn stuck_reader_loses_lines_without_blocking() {
         let (_go, wait) = channel();
-        let lines = Lines::to("test", Stuck(wait)).expect("started");
+        let lines = LogWriter::to("test", Stuck(wait)).expect("started");
         for _ in 0..MAX_WAITING_LINES + 10 {
             // The writer thread would join shorter lines before it blocks.
-            lines.send(vec![b'\n'; WRITTEN_AT_ONCE]);
+            lines.send(vec![b'\n'; MAX_WRITE_BYTES]);
         }
         // The writer thread may already have taken one line.
         assert!((9..=10).contains(&lines.dropped()), "{}", lines.dropped());
@@ -171,7 +171,7 @@ mod tests {
 
     #[test]
     fn closed_sink_does_not_fill_queue() {
-        let lines = Lines::to("test", Closed).expect("started");
+        let lines = LogWriter::to("test", Closed).expect("started");
         for _ in 0..3 * MAX_WAITING_LINES {
             lines.send(b"line\n".to_vec());
             lines.flush(Duration::from_secs(10));

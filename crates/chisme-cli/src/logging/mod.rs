@@ -8,7 +8,7 @@ use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
-use self::log_writer::Lines;
+use self::log_writer::LogWriter;
 
 /// The default of `--log`. It hides messages of dependencies that do not help an operator.
 pub(crate) const DEFAULT_FILTER: &str = "info,foca=warn,hickory_proto=error,hickory_resolver=error";
@@ -18,17 +18,18 @@ pub(crate) fn filter(text: &str) -> Result<Targets, String> {
     for part in text.split(',') {
         // The parser below would take a misspelled level for the name of a target.
         if !part.contains('=') && (part.is_empty() || part.parse::<LevelFilter>().is_err()) {
-            return Err(NO_FILTER.to_owned());
+            return Err(INVALID_FILTER.to_owned());
         }
     }
-    text.parse().map_err(|_| NO_FILTER.to_owned())
+    text.parse().map_err(|_| INVALID_FILTER.to_owned())
 }
 
-const NO_FILTER: &str = "expected off, error, warn, info, debug, trace, or target=level,...";
+const INVALID_FILTER: &str = "expected off, error, warn, info, debug, trace, or target=level,...";
 
 /// Starts logging to stderr. Flush the returned lines before the process ends.
-pub(crate) fn start(filter: Targets) -> anyhow::Result<Lines> {
-    let lines = Lines::to("stderr", std::io::stderr()).context("cannot start the log thread")?;
+pub(crate) fn start(filter: Targets) -> anyhow::Result<LogWriter> {
+    let lines =
+        LogWriter::to("stderr", std::io::stderr()).context("cannot start the log thread")?;
     let format = tracing_subscriber::fmt::layer()
         .with_ansi(chisme_terminal::stderr_has_colours())
         .with_writer({

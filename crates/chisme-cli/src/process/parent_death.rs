@@ -3,13 +3,12 @@
 use rustix::process::{Pid, Signal};
 
 /// The environment variable with the process id of the demo. The agent ends when that process ends.
-pub(crate) const PARENT: &str = "CHISME_DEMO_PARENT";
+pub(crate) const PARENT_VARIABLE: &str = "CHISME_DEMO_PARENT";
 
-/// Called by an agent. If a demo has started it, the kernel kills it when the demo ends for any
-/// reason.
-pub(crate) fn die_with_the_demo() {
+/// Makes the kernel kill this process when its parent ends, if the parent has set [`PARENT_VARIABLE`].
+pub(crate) fn die_with_parent() {
     #[cfg(target_os = "linux")]
-    if let Ok(parent) = std::env::var(PARENT) {
+    if let Ok(parent) = std::env::var(PARENT_VARIABLE) {
         let asked = rustix::process::set_parent_process_death_signal(Some(Signal::KILL));
         // The demo may have ended before.
         let present_parent = rustix::process::getppid().map(Pid::as_raw_pid);

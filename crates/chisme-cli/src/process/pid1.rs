@@ -1,4 +1,4 @@
-//! Process 1 of a container: the kernel gives it all orphans, and it has to collect them when they end.
+//! Acts as PID 1 of a container: forwards signals to the agent, and reaps orphans.
 
 use std::env;
 use std::process::{Command, ExitCode};
@@ -8,27 +8,27 @@ use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process, wait};
 use signal_hook::iterator::SignalsInfo;
 use signal_hook::iterator::exfiltrator::WithOrigin;
 
-use super::core_dumps::hide_memory;
+use super::core_dumps::disable_core_dumps;
 
 /// The signals for which an agent has a handler. Others would end it without a leave.
-const FOR_AGENT: [Signal; 3] = [Signal::TERM, Signal::INT, Signal::HUP];
+const AGENT_SIGNALS: [Signal; 3] = [Signal::TERM, Signal::INT, Signal::HUP];
 
 /// If this is process 1, starts the same program as a child, and collects orphans until the child has ended. Returns its
 /// exit status then. Returns none in any other process, and if there can be no child.
-pub(crate) fn run_child_of_process_1() -> Option<ExitCode> {
+pub(crate) fn run_as_init() -> Option<ExitCode> {
     if !getpid().is_init() {
         return None;
     }
     // The cookie may be among its variables and arguments.
-    hide_memory();
+    disable_core_dumps();
     // The kernel ignores signals to process 1 for which it has no handler.
-    let mut received = SignalsInfo::<WithOrigin>::new(FOR_AGENT.map(Signal::as_raw)).ok()?;
+    let mut received = SignalsInfo::<WithOrigin>::new(AGENT_SIGNALS.map(Signal::as_raw)).ok()?;
     let program = env::current_exe().ok()?;
     let child = Command::new(program).args(env::args_os().skip(1)).spawn().ok()?;
     let child = Pid::from_raw(child.id().cast_signed())?;
     std::thread::spawn(move || {
         for origin in received.forever() {
-            let signal = FOR_AGENT.into_iter().find(|one| one.as_raw() == origin.signal);
+            let signal = AGENT_SIGNALS.into_iter().find(|one| one.as_raw() == origin.signal);
             // Ctrl-C has no sender. The terminal sends it to the child as well.
             if let (Some(signal), Some(_sender)) = (signal, origin.process) {
                 _ = kill_process(child, signal);

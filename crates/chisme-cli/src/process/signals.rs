@@ -1,4 +1,4 @@
-//! Waits for signals, and tells what they ask for.
+//! The signals of an agent: SIGTERM and Ctrl-C make it leave, and SIGHUP makes it reload.
 
 use std::io;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 use super::{linux_events, procfs};
 
 /// When a terminal closes, SIGHUP comes a moment before it is gone, or after.
-const TERMINAL_CLOSES: Duration = Duration::from_millis(100);
+const TERMINAL_CLOSE_DELAY: Duration = Duration::from_millis(100);
 
 /// How often an agent checks its terminal if it cannot watch the leader of its session.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -63,7 +63,7 @@ impl Signals {
                 }
                 _ = self.hangup.recv() => {
                     if self.ends_with_terminal {
-                        sleep(TERMINAL_CLOSES).await;
+                        sleep(TERMINAL_CLOSE_DELAY).await;
                         if is_terminal_gone() {
                             return SignalRequest::TerminalClosed;
                         }
@@ -71,7 +71,7 @@ impl Signals {
                     return SignalRequest::Reload;
                 }
                 () = until_terminal_is_gone(), if self.ends_with_terminal => {
-                    if timeout(TERMINAL_CLOSES, self.hangup.recv()).await.is_ok() {
+                    if timeout(TERMINAL_CLOSE_DELAY, self.hangup.recv()).await.is_ok() {
                         return SignalRequest::TerminalClosed;
                     }
                     // Its shell has ended without a signal, so the agent goes on. A later SIGHUP asks it to reload.

@@ -1,8 +1,8 @@
-//! `chisme guard`: stands between `chisme run` and its program.
+//! The supervisor process, `chisme guard`, which stands between `chisme run` and its program.
 //!
-//! `chisme run` may be killed, and its program may be a shell that has started another one. So the guard is a process of its
+//! `chisme run` may be killed, and its program may be a shell that has started another one. So the supervisor is a process of its
 //! own. The kernel tells it when `chisme run` has ended. It passes signals on to the program. When a signal has ended the
-//! program, the guard ends what the program has left behind. If the guard itself is killed, the kernel signals the program.
+//! program, the supervisor ends what the program has left behind. If the supervisor itself is killed, the kernel signals the program.
 
 use std::collections::BTreeSet;
 use std::io::stdin;
@@ -23,19 +23,19 @@ use super::pid1::wait_for;
 use super::procfs::{children, ignores_hangup, process_group};
 
 /// The signals that reach the program through `chisme run`.
-pub(crate) const FORWARDED: [Signal; 6] =
+pub(crate) const FORWARDED_SIGNALS: [Signal; 6] =
     [Signal::TERM, Signal::INT, Signal::HUP, Signal::QUIT, Signal::USR1, Signal::USR2];
 
 /// The signals that ask the program to end.
-pub(crate) const ENDING: [Signal; 3] = [Signal::TERM, Signal::INT, Signal::QUIT];
+pub(crate) const TERMINATING_SIGNALS: [Signal; 3] = [Signal::TERM, Signal::INT, Signal::QUIT];
 
 /// How long the program may take to end if `chisme run` was killed, and how long its other processes may take when it has
 /// ended. Then they are killed.
-const PATIENCE: Duration = Duration::from_secs(10);
-const PAUSE: Duration = Duration::from_millis(10);
+const KILL_TIMEOUT: Duration = Duration::from_secs(10);
+const REAP_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A higher exit status means that a signal has ended the program.
-const SIGNALLED: u8 = 128;
+const SIGNAL_EXIT_BASE: u8 = 128;
 
 /// Whether a signal has asked the program to end.
 static IS_ENDING: AtomicBool = AtomicBool::new(false);
@@ -52,7 +52,7 @@ pub(crate) fn has_terminal(run: Option<Pid>) -> bool {
 /// Returns the signals to pass on. SIGHUP is none after `nohup`. Shells start programs in the background with SIGINT ignored,
 /// but who sends that to `chisme run` alone means the program.
 pub(crate) fn forwarded() -> Vec<i32> {
-    let mut signals = FORWARDED.map(Signal::as_raw).to_vec();
+    let mut signals = FORWARDED_SIGNALS.map(Signal::as_raw).to_vec();
     if ignores_hangup() {
         signals.retain(|signal| *signal != Signal::HUP.as_raw());
     }
@@ -61,10 +61,10 @@ pub(crate) fn forwarded() -> Vec<i32> {
 
 /// Ends what the program has left behind. These processes are children of this one by now. When they end, those that they
 /// have started follow.
-fn end_rest() {
-    let end = Instant::now() + PATIENCE;
+fn terminate_orphans() {
+    let end = Instant::now() + KILL_TIMEOUT;
     let mut signalled = BTreeSet::new();
-    while collect() {
+    while reap_children() {
         let is_late = Instant::now() >= end;
         let signal = if is_late { Signal::KILL } else { Signal::TERM };
         for child in children() {
@@ -76,12 +76,12 @@ fn end_rest() {
         if is_late {
             return;
         }
-        sleep(PAUSE);
+        sleep(REAP_INTERVAL);
     }
 }
 
 /// Runs a program for the process `parent`, which is `chisme run`. Returns the exit status of the program.
-pub(crate) fn guard(parent: u32, command: &[String]) -> anyhow::Result<ExitCode> {
+pub(crate) fn supervise(parent: u32, command: &[String]) -> anyhow::Result<ExitCode> {
     let parent = i32::try_from(parent).ok().and_then(Pid::from_raw);
     let received = SignalsInfo::<WithOrigin>::new(forwarded())?;
     #[cfg(target_os = "linux")]
@@ -107,10 +107,10 @@ pub(crate) fn guard(parent: u32, command: &[String]) -> anyhow::Result<ExitCode>
     spawn(move || forward(received, program, parent));
     let status = wait_for(program);
     HAS_ENDED.store(true, Ordering::Relaxed);
-    let was_signalled = status > SIGNALLED;
+    let was_signalled = status > SIGNAL_EXIT_BASE;
     if was_signalled || IS_ENDING.load(Ordering::Relaxed) {
-        end_rest();
-    } else if collect() {
+        terminate_orphans();
+    } else if reap_children() {
         complain(
             "the program has gone to the background, where `chisme run` cannot see it: run it in the foreground",
         );
@@ -118,14 +118,14 @@ pub(crate) fn guard(parent: u32, command: &[String]) -> anyhow::Result<ExitCode>
     Ok(ExitCode::from(status))
 }
 
-/// Becomes the program. The kernel ends it with the guard, which has the process id `guard`.
-pub(crate) fn become_program(guard: u32, command: &[String]) -> anyhow::Result<ExitCode> {
+/// Becomes the program. The kernel ends it with the supervisor, which has the process id `supervisor`.
+pub(crate) fn become_program(supervisor: u32, command: &[String]) -> anyhow::Result<ExitCode> {
     let [program, arguments @ ..] = command else {
         return Err(UsageError::new("the program is missing").into());
     };
     #[cfg(target_os = "linux")]
     rustix::process::set_parent_process_death_signal(Some(Signal::TERM))?;
-    if getppid().map(Pid::as_raw_pid) != i32::try_from(guard).ok() {
+    if getppid().map(Pid::as_raw_pid) != i32::try_from(supervisor).ok() {
         return Ok(ExitCode::FAILURE);
     }
     // This returns only if the program cannot start.
@@ -135,7 +135,8 @@ pub(crate) fn become_program(guard: u32, command: &[String]) -> anyhow::Result<E
 /// Passes the signals of `chisme run` on. Ends the program if `chisme run` has ended.
 fn forward(mut received: SignalsInfo<WithOrigin>, program: Pid, parent: Option<Pid>) {
     for origin in received.forever() {
-        let Some(signal) = FORWARDED.into_iter().find(|one| one.as_raw() == origin.signal) else {
+        let Some(signal) = FORWARDED_SIGNALS.into_iter().find(|one| one.as_raw() == origin.signal)
+        else {
             continue;
         };
         let is_orphan = getppid() != parent;
@@ -144,13 +145,13 @@ fn forward(mut received: SignalsInfo<WithOrigin>, program: Pid, parent: Option<P
         if !is_orphan && sender != parent {
             continue;
         }
-        if ENDING.contains(&signal) {
+        if TERMINATING_SIGNALS.contains(&signal) {
             IS_ENDING.store(true, Ordering::Relaxed);
         }
         // Only the program: many end their other processes themselves, after the last request.
         _ = kill_process(program, signal);
         if is_orphan {
-            sleep(PATIENCE);
+            sleep(KILL_TIMEOUT);
             if !HAS_ENDED.load(Ordering::Relaxed) {
                 _ = kill_process(program, Signal::KILL);
             }
@@ -160,7 +161,7 @@ fn forward(mut received: SignalsInfo<WithOrigin>, program: Pid, parent: Option<P
 }
 
 /// Collects the children that have ended. Returns whether others still run.
-fn collect() -> bool {
+fn reap_children() -> bool {
     loop {
         match wait(WaitOptions::NOHANG) {
             Ok(Some(_)) => {}

@@ -6,7 +6,7 @@ use chisme::Cluster;
 use sd_notify::NotifyState;
 
 /// How often the status line is updated if systemd expects no signs of life.
-const AT_REST: Duration = Duration::from_secs(10);
+const STATUS_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Tells systemd that the agent is ready, and then regularly the number of members.
 ///
@@ -16,7 +16,7 @@ pub(crate) async fn notify(cluster: Cluster) {
     if std::env::var_os("NOTIFY_SOCKET").is_none() {
         return;
     }
-    let period = sd_notify::watchdog_enabled().map_or(AT_REST, |limit| limit / 3);
+    let period = sd_notify::watchdog_enabled().map_or(STATUS_INTERVAL, |limit| limit / 3);
     report(&[NotifyState::Ready]);
     while cluster.status().await.is_ok() {
         let health = cluster.health();

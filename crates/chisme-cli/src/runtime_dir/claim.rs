@@ -46,7 +46,7 @@ impl Claim {
     }
 
     /// Returns the path of the file for the next agent with this name.
-    pub(crate) fn saved(&self) -> PathBuf {
+    pub(crate) fn store_path(&self) -> PathBuf {
         self.json.with_extension("saved")
     }
 
@@ -63,7 +63,7 @@ impl Drop for Claim {
     }
 }
 
-pub(super) fn answers(socket: &Path) -> bool {
+pub(super) fn is_listening(socket: &Path) -> bool {
     UnixStream::connect(socket).is_ok()
 }
 
@@ -88,7 +88,7 @@ impl RuntimeDir {
             socket: self.path.join(format!("{stem}.sock")),
         };
         let lock = self.lock()?;
-        if answers(&claim.socket) {
+        if is_listening(&claim.socket) {
             let pid = match read_node(&claim.json) {
                 Some(node) => format!(", pid {}", node.pid),
                 None => String::new(),

@@ -11,10 +11,10 @@ use chisme_terminal::system;
 use rustix::process::getuid;
 
 use super::location::{self, SYSTEM_DIR, is_ours};
-use super::no_agent_hint::nobody_in;
+use super::no_agent_hint::no_agent_message;
 
 /// The advice in errors about the directory.
-const FIX: &str = "choose another by --runtime-dir or CHISME_RUNTIME_DIR";
+const RUNTIME_DIR_ADVICE: &str = "choose another by --runtime-dir or CHISME_RUNTIME_DIR";
 
 /// The directory. It belongs to this user, and nobody else can write to it.
 #[derive(Clone, Debug)]
@@ -51,7 +51,10 @@ impl RuntimeDir {
         if fs::symlink_metadata(&path).is_err_and(|e| e.kind() == io::ErrorKind::NotFound) {
             DirBuilder::new().recursive(true).mode(0o700).create(&path).map_err(|e| {
                 let shown = path.display();
-                anyhow::anyhow!("cannot make the runtime directory {shown}: {}; {FIX}", system(&e))
+                anyhow::anyhow!(
+                    "cannot make the runtime directory {shown}: {}; {RUNTIME_DIR_ADVICE}",
+                    system(&e)
+                )
             })?;
         }
         Self::checked(path, getuid().as_raw())
@@ -69,7 +72,7 @@ impl RuntimeDir {
         };
         let metadata = match fs::symlink_metadata(&path) {
             Ok(metadata) => metadata,
-            Err(e) if e.kind() == io::ErrorKind::NotFound => bail!(nobody_in(&path)),
+            Err(e) if e.kind() == io::ErrorKind::NotFound => bail!(no_agent_message(&path)),
             // The check below says what is wrong.
             Err(_) => return Self::checked(path, getuid().as_raw()),
         };
@@ -89,7 +92,7 @@ impl RuntimeDir {
             if may_use_system_dir {
                 return Ok(system_dir);
             }
-            bail!(nobody_in(&location::preferred()));
+            bail!(no_agent_message(&location::preferred()));
         };
         if may_use_system_dir && Self::checked(own.clone(), getuid().as_raw())?.nodes().is_empty() {
             return Ok(system_dir);
@@ -100,14 +103,19 @@ impl RuntimeDir {
     fn checked(path: PathBuf, owner: u32) -> anyhow::Result<Self> {
         let shown = path.display();
         let metadata = fs::symlink_metadata(&path).map_err(|e| {
-            anyhow::anyhow!("cannot look at the runtime directory {shown}: {}; {FIX}", system(&e))
+            anyhow::anyhow!(
+                "cannot look at the runtime directory {shown}: {}; {RUNTIME_DIR_ADVICE}",
+                system(&e)
+            )
         })?;
         if !metadata.is_dir() {
-            bail!("the runtime directory {shown} is a symbolic link or a file; {FIX}");
+            bail!(
+                "the runtime directory {shown} is a symbolic link or a file; {RUNTIME_DIR_ADVICE}"
+            );
         }
         if metadata.uid() != owner {
             bail!(
-                "the runtime directory {shown} belongs to user {}, not to {owner}; {FIX}",
+                "the runtime directory {shown} belongs to user {}, not to {owner}; {RUNTIME_DIR_ADVICE}",
                 metadata.uid()
             );
         }
@@ -115,7 +123,7 @@ impl RuntimeDir {
         if mode & 0o022 != 0 {
             bail!(
                 "others can write to the runtime directory {shown} (mode {mode:04o}): chmod 700 \
-                 it if it is for this alone, or {FIX}"
+                 it if it is for this alone, or {RUNTIME_DIR_ADVICE}"
             );
         }
         Ok(Self { path })

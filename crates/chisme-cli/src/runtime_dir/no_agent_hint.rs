@@ -9,7 +9,7 @@ use rustix::process::getuid;
 use super::location::{self, SYSTEM_DIR};
 use crate::process::home_dir::tilde;
 
-pub(super) fn nobody_in(path: &Path) -> String {
+pub(super) fn no_agent_message(path: &Path) -> String {
     let nobody = format!("no agent runs here (looked in {})", tilde(path));
     let plain = format!("{nobody}; start one with `chisme agent`");
     if path != location::existing_default().unwrap_or_else(location::preferred) {

@@ -8,9 +8,9 @@ use chisme_terminal::UsageError;
 use rustix::io::Errno;
 use rustix::process::{Pid, test_kill_process};
 
-use super::claim::{Claim, answers};
+use super::claim::{Claim, is_listening};
 use super::directory::RuntimeDir;
-use super::no_agent_hint::nobody_in;
+use super::no_agent_hint::no_agent_message;
 use super::node_file::{NodeFile, read_node};
 
 /// The maximum number of agents that are read from the directory.
@@ -32,7 +32,7 @@ impl RuntimeDir {
     pub(crate) fn nodes(&self) -> Vec<NodeFile> {
         let mut nodes = Vec::new();
         for node in self.node_files() {
-            if answers(&self.path.join(&node.socket)) {
+            if is_listening(&self.path.join(&node.socket)) {
                 nodes.push(node);
             } else {
                 self.clean(&node);
@@ -46,7 +46,7 @@ impl RuntimeDir {
     /// call, which is cheaper than a connection. Only if no such process is found, this connects to
     /// the socket, because the agent may run in another PID namespace.
     pub(crate) fn seems_live(&self, node: &NodeFile) -> bool {
-        let live = process_lives(node.pid) || answers(&self.path.join(&node.socket));
+        let live = process_lives(node.pid) || is_listening(&self.path.join(&node.socket));
         if !live {
             self.clean(node);
         }
@@ -69,7 +69,7 @@ impl RuntimeDir {
         let socket = self.path.join(&node.socket);
         if let Ok(_lock) = self.lock() {
             // A new agent may have claimed the name in the meantime.
-            if !answers(&socket) {
+            if !is_listening(&socket) {
                 drop(Claim { json: socket.with_extension("json"), socket });
             }
         }
@@ -97,7 +97,7 @@ impl RuntimeDir {
     pub(crate) fn select(&self, wanted: Option<&str>) -> anyhow::Result<PathBuf> {
         let all = self.nodes();
         if all.is_empty() {
-            bail!(nobody_in(&self.path));
+            bail!(no_agent_message(&self.path));
         }
         let mut chosen = all.clone();
         if let Some(wanted) = wanted {

@@ -14,7 +14,7 @@ use super::tcp::{Failure, connect};
 const MAX_ANSWER_BYTES: usize = 4096;
 
 /// Calls `grpc.health.v1.Health/Check`. A message travels as a flag, its length in four bytes, and its bytes.
-pub(super) async fn ask(server: &str, service: &str) -> Result<(), Failure> {
+pub(super) async fn check(server: &str, service: &str) -> Result<(), Failure> {
     let stream = connect(server.to_owned()).await?;
     let io = TokioIo::new(stream);
     let (mut sender, connection) =
@@ -54,7 +54,7 @@ mod tests {
     use hyper::service::service_fn;
 
     use super::*;
-    use crate::agent::checks::probe::Answer;
+    use crate::agent::checks::probe::Outcome;
     use crate::api::health_check::Check;
 
     /// Answers calls of the health protocol: `billing` is serving, and others are not.
@@ -85,7 +85,7 @@ mod tests {
         });
         let check =
             |service: &str| format!("grpc://{addr}/{service}").parse::<Check>().expect("valid");
-        assert_eq!(check("billing").run().await, Ok(Answer::Works));
+        assert_eq!(check("billing").run().await, Ok(Outcome::Works));
         assert_eq!(check("other").run().await, Err("not serving".to_owned()));
     }
 }

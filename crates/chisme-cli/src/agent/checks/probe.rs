@@ -8,21 +8,21 @@ use chisme_terminal::system;
 use rustix::process::{Pid, Signal, kill_process_group};
 
 use super::http::get;
-use super::tcp::{connect, is_own_shortage};
+use super::tcp::{connect, is_resource_exhaustion};
 use crate::api::health_check::Check;
 
 /// The result of a check of a service that has not failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Answer {
+pub(super) enum Outcome {
     Works,
     /// The check could not begin.
     Unknown,
 }
 
 /// The processes of a command. Dropping it kills them.
-struct Group(Option<Pid>);
+struct ProcessGroup(Option<Pid>);
 
-impl Drop for Group {
+impl Drop for ProcessGroup {
     fn drop(&mut self) {
         if let Some(leader) = self.0 {
             // They may have ended meanwhile.
@@ -40,29 +40,29 @@ fn reason(error: &(dyn Error + 'static)) -> String {
 
 impl Check {
     /// Runs the check once. The error says why the service does not work.
-    pub(super) async fn run(&self) -> Result<Answer, String> {
+    pub(super) async fn run(&self) -> Result<Outcome, String> {
         match self {
             Self::Http(uri) => {
                 let status = match get(uri).await {
                     Ok(status) => status,
-                    Err(error) if is_own_shortage(&*error) => return Ok(Answer::Unknown),
+                    Err(error) if is_resource_exhaustion(&*error) => return Ok(Outcome::Unknown),
                     Err(error) => return Err(reason(&*error)),
                 };
                 if (200..400).contains(&status) {
-                    Ok(Answer::Works)
+                    Ok(Outcome::Works)
                 } else {
                     Err(format!("HTTP status {status}"))
                 }
             }
             Self::Tcp(server) => match connect(server.clone()).await {
-                Ok(_) => Ok(Answer::Works),
-                Err(error) if is_own_shortage(&error) => Ok(Answer::Unknown),
+                Ok(_) => Ok(Outcome::Works),
+                Err(error) if is_resource_exhaustion(&error) => Ok(Outcome::Unknown),
                 Err(error) => Err(system(&error)),
             },
             #[cfg(feature = "grpc")]
-            Self::Grpc { server, service } => match super::grpc::ask(server, service).await {
-                Ok(()) => Ok(Answer::Works),
-                Err(error) if is_own_shortage(&*error) => Ok(Answer::Unknown),
+            Self::Grpc { server, service } => match super::grpc::check(server, service).await {
+                Ok(()) => Ok(Outcome::Works),
+                Err(error) if is_resource_exhaustion(&*error) => Ok(Outcome::Unknown),
                 Err(error) => Err(reason(&*error)),
             },
             #[cfg(not(feature = "grpc"))]
@@ -77,13 +77,14 @@ impl Check {
                 shell.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
                 let mut shell = match shell.spawn() {
                     Ok(shell) => shell,
-                    Err(error) if is_own_shortage(&error) => return Ok(Answer::Unknown),
+                    Err(error) if is_resource_exhaustion(&error) => return Ok(Outcome::Unknown),
                     Err(error) => return Err(system(&error)),
                 };
-                let mut group = Group(shell.id().and_then(|id| Pid::from_raw(id.cast_signed())));
+                let mut group =
+                    ProcessGroup(shell.id().and_then(|id| Pid::from_raw(id.cast_signed())));
                 let status = shell.wait().await.map_err(|error| system(&error))?;
                 group.0 = None;
-                if status.success() { Ok(Answer::Works) } else { Err(status.to_string()) }
+                if status.success() { Ok(Outcome::Works) } else { Err(status.to_string()) }
             }
         }
     }

@@ -4,36 +4,36 @@ use std::time::Duration;
 
 use tokio::time::MissedTickBehavior;
 
-use super::probe::Answer;
+use super::probe::Outcome;
 use crate::agent::timeout::within;
 use crate::api::health_check::CheckPlan;
 
 /// The limits of [`CheckPlan::interval`].
-const SHORTEST_INTERVAL: Duration = Duration::from_millis(200);
+const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
-const LONGEST_INTERVAL: Duration = Duration::from_secs(24 * 3600);
+const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 
 /// The maximum length of the reason for a failure, in characters. It travels to all members.
-const MAX_REASON: usize = 120;
+const MAX_REASON_CHARS: usize = 120;
 
 /// Repeats a check for ever. Calls `changed` when `rise` checks in a row have succeeded or `fall` have failed, if that
 /// differs from what it was told last.
 pub(crate) async fn repeat(plan: CheckPlan, mut changed: impl AsyncFnMut(Result<(), String>)) {
-    let interval = plan.interval.clamp(SHORTEST_INTERVAL, LONGEST_INTERVAL);
-    let patience = plan.timeout.min(interval / 2);
-    let mut begin = tokio::time::interval(interval - patience);
+    let interval = plan.interval.clamp(MIN_CHECK_INTERVAL, MAX_CHECK_INTERVAL);
+    let check_timeout = plan.timeout.min(interval / 2);
+    let mut begin = tokio::time::interval(interval - check_timeout);
     begin.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut streak = Streak::default();
     loop {
         begin.tick().await;
-        let result = match within(patience, plan.target.run()).await {
-            Some(Ok(Answer::Unknown)) => continue,
-            Some(Ok(Answer::Works)) => Ok(()),
+        let result = match within(check_timeout, plan.target.run()).await {
+            Some(Ok(Outcome::Unknown)) => continue,
+            Some(Ok(Outcome::Works)) => Ok(()),
             Some(Err(reason)) => Err(reason),
-            None => Err(format!("no answer within {}", humantime::format_duration(patience))),
+            None => Err(format!("no answer within {}", humantime::format_duration(check_timeout))),
         };
         if streak.add(result.is_ok(), &plan) {
-            changed(result.map_err(|reason| reason.chars().take(MAX_REASON).collect())).await;
+            changed(result.map_err(|reason| reason.chars().take(MAX_REASON_CHARS).collect())).await;
         }
     }
 }

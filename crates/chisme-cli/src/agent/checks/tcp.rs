@@ -9,7 +9,7 @@ use rustix::io::Errno;
 use tokio::net::TcpStream;
 
 /// Returns whether the agent has no process, file, memory or port left. That says nothing of the service.
-pub(super) fn is_own_shortage(error: &(dyn Error + 'static)) -> bool {
+pub(super) fn is_resource_exhaustion(error: &(dyn Error + 'static)) -> bool {
     let mut cause = Some(error);
     while let Some(error) = cause {
         let code = error.downcast_ref::<io::Error>().and_then(io::Error::raw_os_error);
@@ -38,7 +38,7 @@ pub(super) async fn connect(server: String) -> io::Result<TcpStream> {
         match TcpStream::connect(addr).await {
             Ok(stream) => return Ok(stream),
             // If the agent cannot use one family, the error of the other one tells more.
-            Err(error) if is_first || is_own_shortage(&failure) => failure = error,
+            Err(error) if is_first || is_resource_exhaustion(&failure) => failure = error,
             Err(_) => {}
         }
         is_first = false;

@@ -7,10 +7,10 @@ use anyhow::bail;
 use chisme_terminal::{out, stdout_has_colours};
 
 use crate::api::events::EventLine;
-use crate::client::closed_pipe::reader_gone;
+use crate::client::closed_pipe::stdout_closed;
 use crate::client::colours;
 use crate::client::connection::Client;
-use crate::client::exit_status::STOPPED;
+use crate::client::exit_status::AGENT_STOPPED;
 
 /// `chisme events`
 pub(crate) async fn events(agent: &Client, json: bool) -> anyhow::Result<ExitCode> {
@@ -24,11 +24,11 @@ pub(crate) async fn events(agent: &Client, json: bool) -> anyhow::Result<ExitCod
             };
             out(&format!("{line}\n"))?;
         }
-        bail!(STOPPED)
+        bail!(AGENT_STOPPED)
     };
     tokio::select! {
         ended = follow => ended,
-        () = reader_gone() => Ok(ExitCode::SUCCESS),
+        () = stdout_closed() => Ok(ExitCode::SUCCESS),
     }
 }
 

@@ -9,14 +9,14 @@ use tokio::io::AsyncWriteExt;
 use tokio::time::sleep;
 
 use crate::api::messages::{MessageEvent, MessageLine, PublishRequest};
-use crate::client::closed_pipe::reader_gone;
+use crate::client::closed_pipe::stdout_closed;
 use crate::client::connection::{Client, ClientError};
 use crate::client::exit_status::changed;
 use crate::config::flags::SubscribeArgs;
 use crate::config::secret_variables;
 
 /// How long `subscribe` waits before it looks again for an agent that has stopped.
-const PAUSE: Duration = Duration::from_secs(1);
+const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// `chisme publish`
 pub(crate) async fn publish(
@@ -34,7 +34,7 @@ pub(crate) async fn publish(
 pub(crate) async fn subscribe(agent: &Client, args: &SubscribeArgs) -> anyhow::Result<ExitCode> {
     tokio::select! {
         ended = follow(agent, args) => ended,
-        () = reader_gone() => Ok(ExitCode::SUCCESS),
+        () = stdout_closed() => Ok(ExitCode::SUCCESS),
     }
 }
 
@@ -51,7 +51,9 @@ async fn follow(agent: &Client, args: &SubscribeArgs) -> anyhow::Result<ExitCode
         messages = loop {
             match agent.messages(&args.topic, messages.last_id.clone()).await {
                 Ok(messages) => break messages,
-                Err(ClientError::NoAgent { .. } | ClientError::Answer(_)) => sleep(PAUSE).await,
+                Err(ClientError::NoAgent { .. } | ClientError::BadResponse(_)) => {
+                    sleep(RECONNECT_INTERVAL).await
+                }
                 Err(error) => return Err(error.into()),
             }
         };

@@ -14,18 +14,18 @@ use tokio::time::sleep;
 
 use crate::api::health_check::{Check, CheckPlan};
 use crate::api::services::Offer;
-use crate::client::lease::{LEASE, Registration, validate};
+use crate::client::lease::{LEASE_TTL, Registration, validate};
 use crate::config::flags::values::unique;
 use crate::config::flags::{RunArgs, Target};
 use crate::config::secret_variables;
 use crate::process::pid1::wait_for;
-use crate::process::supervisor::{ENDING, FORWARDED, forwarded, has_terminal};
+use crate::process::supervisor::{FORWARDED_SIGNALS, TERMINATING_SIGNALS, forwarded, has_terminal};
 
 /// How long the program still gets requests after the service drains. Meanwhile the other members learn of it.
-const DRAIN: Duration = Duration::from_millis(500);
+const DRAIN_DELAY: Duration = Duration::from_millis(500);
 
 /// A process that signals a whole group may send the signal to this one again. Those within this time count as one.
-const REPEATS: Duration = Duration::from_millis(50);
+const REPEATED_SIGNAL_WINDOW: Duration = Duration::from_millis(50);
 
 /// The maximum number of signals that wait.
 const MAX_SIGNALS: usize = 16;
@@ -43,58 +43,58 @@ pub(crate) async fn run(args: &RunArgs, target: &Target) -> anyhow::Result<ExitC
         status: ServiceStatus::Running,
         weight: 1,
         metadata: unique(args.meta.clone())?,
-        ttl: Some(LEASE),
+        ttl: Some(LEASE_TTL),
         check: Some(check),
     };
     validate(name, &offer)?;
 
     let signals = listen()?;
-    let guard = start_guard(&args.command)?;
+    let supervisor = start_supervisor(&args.command)?;
     let registration = Registration::new(name, &offer, target);
     let status = tokio::select! {
         // As process 1 of a container, this also collects orphans.
-        status = in_background(move || wait_for(guard)) => status,
-        never = pass_on(signals, guard, &registration) => match never {},
+        status = in_background(move || wait_for(supervisor)) => status,
+        never = pass_on(signals, supervisor, &registration) => match never {},
         never = registration.keep() => match never {},
     };
     registration.end().await;
     Ok(ExitCode::from(status))
 }
 
-/// Starts the program below a guard, which ends it if this process is killed. Returns the guard.
-fn start_guard(program: &[String]) -> anyhow::Result<Pid> {
+/// Starts the program below a supervisor, which ends it if this process is killed. Returns the supervisor.
+fn start_supervisor(program: &[String]) -> anyhow::Result<Pid> {
     let this = std::env::current_exe().context("cannot find the program chisme")?;
-    let mut guard = Command::new(this);
-    secret_variables::remove_secrets(&mut guard);
-    guard.args(["guard", &std::process::id().to_string(), "--"]).args(program);
+    let mut supervisor = Command::new(this);
+    secret_variables::remove_secrets(&mut supervisor);
+    supervisor.args(["guard", &std::process::id().to_string(), "--"]).args(program);
     if !has_terminal(Some(getpid())) {
-        // A signal that kills the group of this process must not kill the guard.
-        guard.process_group(0);
+        // A signal that kills the group of this process must not kill the supervisor.
+        supervisor.process_group(0);
     }
-    let guard = guard.spawn().context("cannot start a process")?;
-    Pid::from_raw(guard.id().cast_signed()).context("the process has no id")
+    let supervisor = supervisor.spawn().context("cannot start a process")?;
+    Pid::from_raw(supervisor.id().cast_signed()).context("the process has no id")
 }
 
 /// Passes signals on to the program. If one asks it to end, the service drains before.
 async fn pass_on(
     mut signals: mpsc::Receiver<Signal>,
-    guard: Pid,
+    supervisor: Pid,
     registration: &Registration<'_>,
 ) -> std::convert::Infallible {
     let mut is_draining = false;
     while let Some(signal) = signals.recv().await {
-        if ENDING.contains(&signal) && !is_draining {
+        if TERMINATING_SIGNALS.contains(&signal) && !is_draining {
             is_draining = true;
             let has_drained = registration.drain().await;
-            sleep(if has_drained { DRAIN } else { REPEATS }).await;
+            sleep(if has_drained { DRAIN_DELAY } else { REPEATED_SIGNAL_WINDOW }).await;
             while let Ok(other) = signals.try_recv() {
                 if other != signal {
-                    _ = kill_process(guard, other);
+                    _ = kill_process(supervisor, other);
                 }
             }
         }
         // The program may have ended meanwhile.
-        _ = kill_process(guard, signal);
+        _ = kill_process(supervisor, signal);
     }
     std::future::pending().await
 }
@@ -110,7 +110,9 @@ fn listen() -> anyhow::Result<mpsc::Receiver<Signal>> {
             if origin.process.is_none() && has_terminal {
                 continue;
             }
-            if let Some(signal) = FORWARDED.into_iter().find(|one| one.as_raw() == origin.signal) {
+            if let Some(signal) =
+                FORWARDED_SIGNALS.into_iter().find(|one| one.as_raw() == origin.signal)
+            {
                 _ = sender.blocking_send(signal);
             }
         }

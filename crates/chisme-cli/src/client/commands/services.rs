@@ -7,10 +7,10 @@ use chisme::{Instance, shutdown_signal};
 use chisme_terminal::{out, stdout_has_colours};
 
 use crate::api::services::Offer;
-use crate::client::closed_pipe::reader_gone;
-use crate::client::connection::{Client, ClientError, LONGEST_WAIT, next_events};
-use crate::client::exit_status::STOPPED;
-use crate::client::lease::{LEASE, Registration, validate};
+use crate::client::closed_pipe::stdout_closed;
+use crate::client::connection::{Client, ClientError, MAX_WAIT_TIMEOUT, next_events};
+use crate::client::exit_status::AGENT_STOPPED;
+use crate::client::lease::{LEASE_TTL, Registration, validate};
 use crate::client::tables::service_table;
 use crate::config::flags::values::unique;
 use crate::config::flags::{RegisterArgs, Target};
@@ -36,7 +36,7 @@ pub(crate) async fn register(args: &RegisterArgs, target: &Target) -> anyhow::Re
         status: args.status,
         weight: args.weight,
         metadata: unique(args.meta.clone())?,
-        ttl: if args.hold { Some(LEASE) } else { None },
+        ttl: if args.hold { Some(LEASE_TTL) } else { None },
         check: args.check.plan(),
     };
     validate(&args.name, &offer)?;
@@ -67,7 +67,7 @@ pub(crate) async fn watch_instances(
 ) -> anyhow::Result<ExitCode> {
     tokio::select! {
         ended = follow(agent, name, json) => ended?,
-        () = reader_gone() => {}
+        () = stdout_closed() => {}
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -75,7 +75,7 @@ pub(crate) async fn watch_instances(
 async fn follow(agent: &Client, name: &str, json: bool) -> anyhow::Result<()> {
     let mut events = agent.events().await?;
     let mut printed = None;
-    while next_events(&mut events, LONGEST_WAIT).await?.is_some() {
+    while next_events(&mut events, MAX_WAIT_TIMEOUT).await?.is_some() {
         let mut instances = match agent.instances(name).await {
             Err(ClientError::NoAgent { .. }) => break,
             instances => instances?,
@@ -90,7 +90,7 @@ async fn follow(agent: &Client, name: &str, json: bool) -> anyhow::Result<()> {
             printed = Some(instances);
         }
     }
-    bail!(STOPPED)
+    bail!(AGENT_STOPPED)
 }
 
 fn print(instances: &[Instance], json: bool) -> anyhow::Result<()> {

@@ -6,15 +6,15 @@ use std::time::Duration;
 use chisme_terminal::complain;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::client::connection::{LONGEST_WAIT, client};
+use crate::client::connection::{MAX_WAIT_TIMEOUT, find_agent};
 use crate::config::flags::{Target, WaitArgs};
 
 /// How often the agent is asked.
-const PERIOD: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// `chisme wait`: exit status 1 if the time is up.
 pub(crate) async fn wait(args: &WaitArgs, target: &Target) -> anyhow::Result<ExitCode> {
-    let end = Instant::now() + args.timeout.min(LONGEST_WAIT);
+    let end = Instant::now() + args.timeout.min(MAX_WAIT_TIMEOUT);
     let mut problem = "the agent does not answer".to_owned();
     loop {
         match timeout_at(end, missing(args, target)).await {
@@ -28,13 +28,13 @@ pub(crate) async fn wait(args: &WaitArgs, target: &Target) -> anyhow::Result<Exi
             complain(&format!("after {}: {problem}", humantime::format_duration(args.timeout)));
             return Ok(ExitCode::FAILURE);
         }
-        sleep(PERIOD).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Returns what the cluster still lacks, as text.
 async fn missing(args: &WaitArgs, target: &Target) -> anyhow::Result<Vec<String>> {
-    let agent = client(target)?;
+    let agent = find_agent(target)?;
     let mut missing = Vec::new();
     let members = agent.members().await?;
     let up = members.iter().filter(|member| member.state.is_up()).count();

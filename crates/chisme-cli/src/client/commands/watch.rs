@@ -15,12 +15,12 @@ use crate::api::events::EventLine;
 use crate::api::status::StatusReport;
 use crate::client::colours;
 use crate::client::connection::{Client, ClientError, next_events};
-use crate::client::exit_status::STOPPED;
+use crate::client::exit_status::AGENT_STOPPED;
 use crate::client::tables::{age, member_table, service_table};
 use crate::process::interrupt::interrupted;
 
 /// How often the ages are updated.
-const TICK: Duration = Duration::from_secs(1);
+const REDRAW_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The maximum number of events that are kept for the screen.
 const MAX_EVENTS: usize = 100;
@@ -29,17 +29,17 @@ const MAX_EVENTS: usize = 100;
 const DEFAULT_HEIGHT: usize = 24;
 
 /// Switches to the other page of the terminal, so that what was there returns at the end.
-const OPEN: &str = "\x1b[?1049h";
+const ENTER_ALTERNATE_SCREEN: &str = "\x1b[?1049h";
 /// Returns to the first page.
-const CLOSE: &str = "\x1b[?1049l";
+const LEAVE_ALTERNATE_SCREEN: &str = "\x1b[?1049l";
 
 /// Clears the terminal, moves the cursor to the upper left corner, and stops wrapping lines.
-const BEGIN: &str = "\x1b[2J\x1b[H\x1b[?7l";
+const BEGIN_FRAME: &str = "\x1b[2J\x1b[H\x1b[?7l";
 /// Wraps lines again.
-const END: &str = "\x1b[?7h";
+const END_FRAME: &str = "\x1b[?7h";
 
 /// The answers of the agent that the screen shows.
-struct Picture {
+struct Frame {
     status: StatusReport,
     members: Vec<Member>,
     services: Vec<Instance>,
@@ -55,13 +55,13 @@ pub(crate) async fn watch(agent: &Client) -> anyhow::Result<ExitCode> {
     }
     let interrupted = interrupted()?;
     let _keyboard = Keyboard::open();
-    out(OPEN)?;
+    out(ENTER_ALTERNATE_SCREEN)?;
     let ended = tokio::select! {
         ended = show(agent) => ended,
         status = interrupted => Ok(ExitCode::from(status)),
         () = q_pressed() => Ok(ExitCode::SUCCESS),
     };
-    out(CLOSE)?;
+    out(LEAVE_ALTERNATE_SCREEN)?;
     ended
 }
 
@@ -111,25 +111,27 @@ async fn show(agent: &Client) -> anyhow::Result<ExitCode> {
     let mut events = agent.events_after(MAX_EVENTS).await?;
     let mut latest = VecDeque::new();
     loop {
-        let Some(new_events) = next_events(&mut events, TICK).await? else { bail!(STOPPED) };
+        let Some(new_events) = next_events(&mut events, REDRAW_INTERVAL).await? else {
+            bail!(AGENT_STOPPED)
+        };
         for event in new_events {
             latest.push_front(event);
         }
         latest.truncate(MAX_EVENTS);
-        let picture = match fetch(agent).await {
-            Err(ClientError::NoAgent { .. }) => bail!(STOPPED),
-            picture => picture?,
+        let frame = match fetch(agent).await {
+            Err(ClientError::NoAgent { .. }) => bail!(AGENT_STOPPED),
+            frame => frame?,
         };
         let height = match tcgetwinsize(std::io::stdout()) {
             Ok(size) if size.ws_row > 0 => usize::from(size.ws_row),
             _ => DEFAULT_HEIGHT,
         };
-        let lines = lines(&picture, &latest, height, stdout_has_colours());
-        out(&format!("{BEGIN}{}{END}", lines.join("\n")))?;
+        let lines = lines(&frame, &latest, height, stdout_has_colours());
+        out(&format!("{BEGIN_FRAME}{}{END_FRAME}", lines.join("\n")))?;
     }
 }
 
-async fn fetch(agent: &Client) -> Result<Picture, ClientError> {
+async fn fetch(agent: &Client) -> Result<Frame, ClientError> {
     let (status, mut members, services) =
         tokio::try_join!(agent.status(), agent.members(), agent.services())?;
     // Those that need attention come first, in case that there is no room for all.
@@ -138,18 +140,18 @@ async fn fetch(agent: &Client) -> Result<Picture, ClientError> {
         MemberState::Alive => 1,
         _ => 2,
     });
-    Ok(Picture { status, members, services })
+    Ok(Frame { status, members, services })
 }
 
 /// Returns the lines of the screen. Members get up to half of it, services up to a quarter, and events the rest.
 fn lines(
-    picture: &Picture,
+    frame: &Frame,
     latest: &VecDeque<EventLine>,
     height: usize,
     has_colours: bool,
 ) -> Vec<String> {
     let now = SystemTime::now();
-    let status = &picture.status;
+    let status = &frame.status;
     let mut lines = vec![format!(
         "{} in cluster {}: {} up, {} suspected, {} down, {} left (q ends this)",
         status.name, status.cluster, status.up, status.health.suspected, status.down, status.left
@@ -158,10 +160,10 @@ fn lines(
         lines.push(visible(problem));
     }
     lines.push(String::new());
-    add_table(&mut lines, &member_table(&picture.members, now, has_colours), height / 2);
-    if !picture.services.is_empty() {
+    add_table(&mut lines, &member_table(&frame.members, now, has_colours), height / 2);
+    if !frame.services.is_empty() {
         lines.push(String::new());
-        add_table(&mut lines, &service_table(&picture.services, has_colours), height / 4);
+        add_table(&mut lines, &service_table(&frame.services, has_colours), height / 4);
     }
     lines.push(String::new());
     for event in latest {

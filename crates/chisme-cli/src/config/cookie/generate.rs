@@ -8,11 +8,11 @@ use std::path::PathBuf;
 use chisme_terminal::{UsageError, system};
 use rand::TryRng;
 
-use super::read::Found;
+use super::read::LoadedCookie;
 use crate::process::home_dir::{home, no_home, tilde};
 
 /// Returns a warning if `chisme cookie` could not have made the cookie.
-pub(crate) fn weakness(found: &Found) -> Option<String> {
+pub(crate) fn weakness(found: &LoadedCookie) -> Option<String> {
     // `chisme cookie` writes lower case.
     let has_capitals = found.cookie.expose_secret().iter().any(u8::is_ascii_uppercase);
     if !found.cookie.is_weak() && !has_capitals {
@@ -28,7 +28,7 @@ pub(crate) fn weakness(found: &Found) -> Option<String> {
 
 /// Creates a file with 64 random hexadecimal digits and mode 0400. Without `output`, the file is
 /// `~/.chisme.cookie`. Returns its path.
-pub(crate) fn make(output: Option<PathBuf>) -> anyhow::Result<PathBuf> {
+pub(crate) fn generate(output: Option<PathBuf>) -> anyhow::Result<PathBuf> {
     let path = match (output, home()) {
         (Some(path), _) => path,
         (None, Some(home)) => home.join(".chisme.cookie"),

@@ -6,7 +6,7 @@ use chisme_terminal::UsageError;
 use parking_lot::Mutex;
 
 use super::generate::weakness;
-use super::read::{Found, from_file};
+use super::read::{LoadedCookie, from_file};
 use super::save::CookieFile;
 use super::sources::CookieSources;
 use crate::config::flags::AgentArgs;
@@ -15,9 +15,9 @@ use crate::config::flags::AgentArgs;
 #[derive(Clone, Debug)]
 pub(crate) struct Cookies {
     /// The cookie that seals and opens datagrams.
-    pub(crate) primary: Found,
+    pub(crate) primary: LoadedCookie,
     /// The cookies that only open datagrams.
-    pub(crate) accepted: Vec<Found>,
+    pub(crate) accepted: Vec<LoadedCookie>,
     /// Where a new cookie is saved. All copies of this share it.
     pub(crate) file: Arc<Mutex<CookieFile>>,
 }

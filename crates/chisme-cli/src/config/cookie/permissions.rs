@@ -9,10 +9,10 @@ use chisme_terminal::UsageError;
 use crate::process::home_dir::tilde;
 
 /// The permission bits of all users except the owner.
-const OTHERS: u32 = 0o077;
+const GROUP_AND_WORLD_BITS: u32 = 0o077;
 
 /// Those of users who are neither the owner nor in the group of the file.
-const EVERYBODY: u32 = 0o007;
+const WORLD_BITS: u32 = 0o007;
 
 /// Returns an error if anybody except the owner can read or change a file, and the user of this process could change that.
 /// The error starts with `what`.
@@ -22,7 +22,7 @@ pub(crate) fn check_private(
     metadata: &Metadata,
 ) -> Result<(), UsageError> {
     let mode = metadata.mode() & 0o7777;
-    if mode & OTHERS == 0 {
+    if mode & GROUP_AND_WORLD_BITS == 0 {
         return Ok(());
     }
     let user = rustix::process::geteuid();
@@ -32,7 +32,7 @@ pub(crate) fn check_private(
     let may_others_write = mode & 0o022 != 0 && !is_read_only;
     if (!is_ours || is_read_only) && !may_others_write {
         // The secrets of Kubernetes and Docker are such files.
-        if mode & EVERYBODY != 0 {
+        if mode & WORLD_BITS != 0 {
             tracing::warn!("{what} is readable by every user of this host (mode {mode:04o})");
         }
         return Ok(());

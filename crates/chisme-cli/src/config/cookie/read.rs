@@ -17,7 +17,7 @@ const MAX_COOKIE_FILE_BYTES: u64 = 1024 + 2;
 
 /// A cookie and its origin.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Found {
+pub(crate) struct LoadedCookie {
     /// The cookie.
     pub(crate) cookie: Cookie,
     /// The origin for messages: "--cookie" or "cookie file ~/.chisme.cookie".
@@ -25,7 +25,7 @@ pub(crate) struct Found {
 }
 
 /// Reads a cookie file.
-pub(crate) fn from_file(path: &Path) -> Result<Found, UsageError> {
+pub(crate) fn from_file(path: &Path) -> Result<LoadedCookie, UsageError> {
     let name = name_of(path);
     checked(&read_file(&name, path)?.0, name)
 }
@@ -50,7 +50,7 @@ fn is_in_folder(path: &Path) -> bool {
 
 /// Reads a new cookie from a file, or from the standard input if the path is `-`. Returns its text, too, which other agents
 /// get.
-pub(crate) fn new_from(path: &Path) -> Result<(Found, CookieText), UsageError> {
+pub(crate) fn new_from(path: &Path) -> Result<(LoadedCookie, CookieText), UsageError> {
     if path != Path::new("-") {
         let name = name_of(path);
         let text = read_file(&name, path)?;
@@ -92,9 +92,9 @@ pub(super) fn read_text(what: &str, source: impl Read) -> Result<CookieText, Usa
     Ok(text)
 }
 
-pub(super) fn checked(text: &str, origin: String) -> Result<Found, UsageError> {
+pub(super) fn checked(text: &str, origin: String) -> Result<LoadedCookie, UsageError> {
     match Cookie::new(text) {
-        Ok(cookie) => Ok(Found { cookie, origin }),
+        Ok(cookie) => Ok(LoadedCookie { cookie, origin }),
         Err(problem) => Err(UsageError::new(format!("{origin}: {problem}"))),
     }
 }

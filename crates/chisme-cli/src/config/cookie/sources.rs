@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use chisme_terminal::UsageError;
 
-use super::read::{Found, checked, name_of, read_file};
+use super::read::{LoadedCookie, checked, name_of, read_file};
 use crate::api::cookie_text::CookieText;
 use crate::process::home_dir::{home, no_home, tilde};
 
@@ -23,7 +23,7 @@ impl CookieSources {
     /// # Errors
     /// If there is no cookie, or the first one found is empty, too long or readable by others. In
     /// that case later places are not tried.
-    pub(crate) fn find(&self) -> Result<Found, UsageError> {
+    pub(crate) fn find(&self) -> Result<LoadedCookie, UsageError> {
         if let Some((origin, text)) = &self.text {
             return checked(&text.0, origin.clone());
         }

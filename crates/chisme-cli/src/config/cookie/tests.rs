@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use chisme::Cookie;
 use chisme_terminal::UsageError;
 
-use super::generate::{make, weakness};
-use super::read::{Found, read_text};
+use super::generate::{generate, weakness};
+use super::read::{LoadedCookie, read_text};
 use super::sources::CookieSources;
 use crate::api::cookie_text::CookieText;
 
@@ -22,7 +22,7 @@ fn byte_order_mark_is_no_part_of_a_cookie() {
     assert!(text.is_ok_and(|text| text.0 == "of a bakery\n"));
 }
 
-fn find_in(path: PathBuf) -> Result<Found, UsageError> {
+fn find_in(path: PathBuf) -> Result<LoadedCookie, UsageError> {
     CookieSources { text: None, file: Some(("--cookie-file".to_owned(), path)) }.find()
 }
 
@@ -72,16 +72,16 @@ fn cookie_text_precedes_file() {
 #[test]
 fn new_cookie_file_is_private_and_kept() {
     let dir = tempfile::tempdir().expect("made");
-    let path = make(Some(dir.path().join("new"))).expect("made");
+    let path = generate(Some(dir.path().join("new"))).expect("made");
     assert_eq!(path.metadata().expect("there").mode() & 0o777, 0o400);
     let text = std::fs::read_to_string(&path).expect("readable");
     assert!(text.len() == 65 && text.trim_end().chars().all(|c| c.is_ascii_hexdigit()));
     let found = find_in(path.clone()).expect("valid");
     assert!(weakness(&found).is_none());
-    let error = make(Some(path.clone())).expect_err("exists").to_string();
+    let error = generate(Some(path.clone())).expect_err("exists").to_string();
     assert!(error.contains("not overwritten"), "{error}");
     assert_eq!(std::fs::read_to_string(&path).expect("readable"), text);
-    let other = make(Some(dir.path().join("other"))).expect("made");
+    let other = generate(Some(dir.path().join("other"))).expect("made");
     assert_ne!(std::fs::read_to_string(other).expect("readable"), text);
 }
 

@@ -22,7 +22,7 @@ use crate::logging;
 /// To add a setting, add a field, and read it as `settings.args.NAME` where the agent needs it. Its flag `--max-members`,
 /// its environment variable `CHISME_MAX_MEMBERS`, its key `max_members` in the configuration file, its row in the guide and
 /// its line of `chisme check` follow from the field. If SIGHUP can change it in a running agent, add its key to
-/// [`RELOADED`], and the change to `agent/reload.rs`. Mark a secret with `hide_env_values`: then `chisme check`
+/// [`RELOADABLE_SETTINGS`], and the change to `agent/reload.rs`. Mark a secret with `hide_env_values`: then `chisme check`
 /// hides it, and child processes do not inherit its variable.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct AgentArgs {
@@ -126,7 +126,7 @@ pub(crate) struct AgentArgs {
     #[arg(long, value_name = "N", value_parser = values::member_count, help_heading = "Members")]
     pub(crate) max_members: Option<usize>,
     /// How long members that are down are remembered. `chisme forget` does it at once, on all nodes. [default: 72h]
-    #[arg(long, value_name = "DURATION", value_parser = values::memory, help_heading = "Members")]
+    #[arg(long, value_name = "DURATION", value_parser = values::retention, help_heading = "Members")]
     pub(crate) forget_after: Option<Duration>,
 
     // HTTP
@@ -177,7 +177,7 @@ pub(crate) struct AgentArgs {
 }
 
 /// The settings that SIGHUP changes in a running agent. All others need a restart.
-pub(crate) const RELOADED: [&str; 5] =
+pub(crate) const RELOADABLE_SETTINGS: [&str; 5] =
     ["cookie", "cookie_file", "accept_cookie_file", "encrypt", "connect"];
 
 /// Returns the definition of each setting: its key, its type and its documentation.

@@ -11,7 +11,7 @@ mod services;
 mod tags;
 pub(crate) mod values;
 
-pub(crate) use self::agent::{AgentArgs, EventFormat, RELOADED, settings};
+pub(crate) use self::agent::{AgentArgs, EventFormat, RELOADABLE_SETTINGS, settings};
 pub(crate) use self::commands::{Cli, Command, SubscribeArgs, Target};
 pub(crate) use self::keys::KeysCommand;
 pub(crate) use self::parser::{definition, flag, is_set, is_typed, parse, variable, wrong_key};

@@ -67,7 +67,7 @@ pub(super) fn dns_ttl(text: &str) -> Result<Duration, String> {
 }
 
 /// Parses how long members are remembered.
-pub(super) fn memory(text: &str) -> Result<Duration, String> {
+pub(super) fn retention(text: &str) -> Result<Duration, String> {
     match duration(text)? {
         time if time < Duration::from_secs(60) => Err("expected at least 1m".to_owned()),
         time => Ok(time),

@@ -1,4 +1,4 @@
-//! The settings of an agent, checked.
+//! Merges and validates the settings of an agent.
 //!
 //! [`AgentArgs`] has each setting with its type, and clap takes a flag before its environment variable. This module adds the
 //! configuration file, and checks what depends on several settings or on this host. It starts nothing and opens no socket.
@@ -21,7 +21,7 @@ use clap::{ArgMatches, FromArgMatches};
 use self::origin::{Origin, Sources};
 use super::cookie::sources::CookieSources;
 use super::file::ConfigFile;
-use super::flags::{self, AgentArgs, RELOADED};
+use super::flags::{self, AgentArgs, RELOADABLE_SETTINGS};
 use super::host_address::{advertised, bound};
 use crate::api::services::Offer;
 use crate::process::home_dir::tilde;
@@ -120,7 +120,7 @@ impl Settings {
         let mut changed = Vec::new();
         for setting in flags::settings() {
             let key = setting.get_id().as_str();
-            if !RELOADED.contains(&key) && self.text(key) != newer.text(key) {
+            if !RELOADABLE_SETTINGS.contains(&key) && self.text(key) != newer.text(key) {
                 changed.push(key.to_owned());
             }
         }

@@ -1,4 +1,4 @@
-//! Lets clients of Consul wait until the answer to their question changes.
+//! Consul's blocking queries: a request waits until its response would change.
 //!
 //! Each answer has an index. A client that sends it with its next request gets the next answer when there is another one.
 //! Consul counts its writes. Here the index is a hash of the answer, so the agent remembers nothing about its clients, and all
@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::parameters::ConsulQuery;
 
 /// The pause between two looks at the view. Many members may change at the same time.
-const PAUSE: Duration = Duration::from_millis(100);
+const DEBOUNCE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Returns the index of an answer. It is never 0, which Consul does not allow, and has 53 bits, because JavaScript rounds
 /// greater numbers.
@@ -44,7 +44,7 @@ pub(super) async fn wait_for_change(
         // A thousand waiting requests must not keep a thousand old views in memory.
         drop(snapshot);
         match timeout_at(deadline, events.next()).await {
-            Ok(Some(_)) => sleep(PAUSE).await,
+            Ok(Some(_)) => sleep(DEBOUNCE_INTERVAL).await,
             // The node has stopped.
             Ok(None) => deadline = Instant::now(),
             Err(_) => {}

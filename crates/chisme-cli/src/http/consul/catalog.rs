@@ -12,12 +12,12 @@ use super::blocking_query::{index_of, wait_for_change};
 use super::parameters::ConsulQuery;
 use super::rows::{CatalogRow, CheckRow, HealthRow, Row};
 use super::tags::tags;
-use crate::http::handler_state::Shared;
+use crate::http::handler_state::HandlerState;
 use crate::http::json_list::list;
 use crate::http::service_entries::keys;
 
 /// Answers with the name of the cluster, which Prometheus asks for first.
-pub(crate) async fn agent(State(shared): State<Shared>) -> Json<Value> {
+pub(crate) async fn agent(State(shared): State<HandlerState>) -> Json<Value> {
     let agent = &shared.agent;
     Json(json!({
         "Config": { "Datacenter": agent.cluster_name, "NodeName": agent.cluster.name().as_str() }
@@ -25,7 +25,10 @@ pub(crate) async fn agent(State(shared): State<Shared>) -> Json<Value> {
 }
 
 /// Answers with the names of all services, and the tags that their instances have.
-pub(crate) async fn service_names(State(shared): State<Shared>, query: ConsulQuery) -> Response {
+pub(crate) async fn service_names(
+    State(shared): State<HandlerState>,
+    query: ConsulQuery,
+) -> Response {
     let changed = wait_for_change(&shared.agent.cluster, &query, |snapshot| {
         index_of(&tags_by_service(snapshot, &query))
     });
@@ -34,7 +37,7 @@ pub(crate) async fn service_names(State(shared): State<Shared>, query: ConsulQue
 }
 
 pub(crate) async fn service_instances(
-    State(shared): State<Shared>,
+    State(shared): State<HandlerState>,
     Path(name): Path<String>,
     query: ConsulQuery,
 ) -> Response {
@@ -42,19 +45,19 @@ pub(crate) async fn service_instances(
 }
 
 pub(crate) async fn service_health(
-    State(shared): State<Shared>,
+    State(shared): State<HandlerState>,
     Path(name): Path<String>,
     query: ConsulQuery,
 ) -> Response {
     rows::<HealthRow>(&shared, Some(&name), query).await
 }
 
-pub(crate) async fn checks(State(shared): State<Shared>, query: ConsulQuery) -> Response {
+pub(crate) async fn checks(State(shared): State<HandlerState>, query: ConsulQuery) -> Response {
     rows::<CheckRow>(&shared, None, query).await
 }
 
 /// Answers with a row for each instance of a service, or of all services if `name` is none.
-async fn rows<R: Row>(shared: &Shared, name: Option<&str>, query: ConsulQuery) -> Response {
+async fn rows<R: Row>(shared: &HandlerState, name: Option<&str>, query: ConsulQuery) -> Response {
     let changed = wait_for_change(&shared.agent.cluster, &query, |snapshot| {
         index_of(&query.select(snapshot, name))
     });

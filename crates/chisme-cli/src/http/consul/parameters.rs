@@ -1,4 +1,4 @@
-//! The parameters of a client of Consul.
+//! Parses the query string of a Consul request, and filters instances by it.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use chisme::{ServiceStatus, Snapshot};
 
 use super::tags::tags;
 use crate::http::errors::problem;
-use crate::http::handler_state::Shared;
+use crate::http::handler_state::HandlerState;
 use crate::http::service_entries::{Entry, entries};
 
 /// How long a request waits for a change at most. Clients of Consul ask for minutes and accept an earlier answer, and the API
@@ -130,10 +130,10 @@ fn parse_switch(text: &str) -> Result<bool, String> {
     }
 }
 
-impl FromRequestParts<Shared> for ConsulQuery {
+impl FromRequestParts<HandlerState> for ConsulQuery {
     type Rejection = Response;
 
-    async fn from_request_parts(parts: &mut Parts, state: &Shared) -> Result<Self, Response> {
+    async fn from_request_parts(parts: &mut Parts, state: &HandlerState) -> Result<Self, Response> {
         let Query(parameters) =
             Query::try_from_uri(&parts.uri).map_err(IntoResponse::into_response)?;
         Self::parse(parameters, &state.agent.cluster_name)

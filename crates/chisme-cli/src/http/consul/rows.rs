@@ -1,4 +1,4 @@
-//! The form of Consul's API, as far as Prometheus and Traefik read it. The names of the fields are those of Consul.
+//! The JSON of Consul's responses, as far as Prometheus and Traefik read it. The field names are Consul's.
 //!
 //! | Consul | here |
 //! |---|---|

@@ -9,25 +9,25 @@ use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 
 use crate::api::events::EventsStart;
-use crate::http::handler_state::Shared;
+use crate::http::handler_state::HandlerState;
 
 /// How often a connection that follows events is written to, so that both sides notice when it is gone.
-pub(super) const KEEP_ALIVE: Duration = Duration::from_secs(15);
+pub(super) const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 
 pub(crate) async fn events(
-    State(shared): State<Shared>,
+    State(shared): State<HandlerState>,
     Query(start): Query<EventsStart>,
     headers: HeaderMap,
 ) -> Response {
     let known = headers.get("last-event-id").and_then(|id| id.to_str().ok());
     let reader = match (known, start.past) {
-        (None, Some(count)) => shared.agent.timeline.replay(count),
-        _ => shared.agent.timeline.follow(known),
+        (None, Some(count)) => shared.agent.event_log.replay(count),
+        _ => shared.agent.event_log.follow(known),
     };
     let stream = futures_util::stream::unfold(reader, async |mut reader| {
         let (id, line) = reader.next().await?;
         let event = Event::default().id(id).event(line.event.to_string()).json_data(&line);
         Some((Ok::<_, Infallible>(event.expect("a line is valid JSON")), reader))
     });
-    Sse::new(stream).keep_alive(KeepAlive::new().interval(KEEP_ALIVE)).into_response()
+    Sse::new(stream).keep_alive(KeepAlive::new().interval(KEEP_ALIVE_INTERVAL)).into_response()
 }

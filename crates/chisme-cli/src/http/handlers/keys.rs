@@ -11,8 +11,8 @@ use zeroize::Zeroize;
 
 use crate::api::keys::{AddedKey, KeyStep, MemberKeysRow, NewKey};
 use crate::http::errors::{invalid, problem};
-use crate::http::handler_state::Shared;
-use crate::http::json_body::Input;
+use crate::http::handler_state::HandlerState;
+use crate::http::json_body::JsonBody;
 
 /// The request for a new key. Its buffer is wiped, and no error quotes it, because it may contain a cookie.
 pub(crate) struct Secret(NewKey);
@@ -36,11 +36,11 @@ fn key_rows(members: Vec<MemberKeys>) -> Vec<MemberKeysRow> {
     members.into_iter().map(MemberKeysRow::from).collect()
 }
 
-pub(crate) async fn keys(State(shared): State<Shared>) -> Response {
+pub(crate) async fn keys(State(shared): State<HandlerState>) -> Response {
     keys_answer(shared.agent.cluster.keys_of_members().await.map(key_rows))
 }
 
-pub(crate) async fn add_key(State(shared): State<Shared>, Secret(new): Secret) -> Response {
+pub(crate) async fn add_key(State(shared): State<HandlerState>, Secret(new): Secret) -> Response {
     let cookie = match &new.cookie {
         Some(text) => match Cookie::new(&text.0) {
             Ok(cookie) => cookie,
@@ -62,9 +62,9 @@ pub(crate) async fn add_key(State(shared): State<Shared>, Secret(new): Secret) -
 }
 
 pub(crate) async fn use_key(
-    State(shared): State<Shared>,
+    State(shared): State<HandlerState>,
     Path(key): Path<String>,
-    Input(step): Input<KeyStep>,
+    JsonBody(step): JsonBody<KeyStep>,
 ) -> Response {
     let key: KeyId = match key.parse() {
         Ok(key) => key,
@@ -79,7 +79,10 @@ pub(crate) async fn use_key(
     keys_answer(members.map(key_rows))
 }
 
-pub(crate) async fn revoke_key(State(shared): State<Shared>, Path(key): Path<String>) -> Response {
+pub(crate) async fn revoke_key(
+    State(shared): State<HandlerState>,
+    Path(key): Path<String>,
+) -> Response {
     match key.parse::<KeyId>() {
         Ok(key) => keys_answer(shared.agent.cluster.revoke_key(key).await.map(key_rows)),
         Err(error) => invalid(error),

@@ -10,11 +10,11 @@ use crate::api::members::{
     BlockRequest, ConnectAnswer, ConnectRequest, ContactRow, ForgetRequest, PingAnswer, PingRequest,
 };
 use crate::http::errors::{invalid, or_stopped};
-use crate::http::handler_state::Shared;
-use crate::http::json_body::Input;
+use crate::http::handler_state::HandlerState;
+use crate::http::json_body::JsonBody;
 use crate::http::json_list::list;
 
-pub(crate) async fn members(State(shared): State<Shared>) -> Response {
+pub(crate) async fn members(State(shared): State<HandlerState>) -> Response {
     let snapshot = shared.agent.cluster.snapshot();
     let keys = (0..snapshot.live() + snapshot.departed().len()).collect();
     list(&shared.agent.cluster, snapshot, keys, |snapshot, index| {
@@ -22,7 +22,7 @@ pub(crate) async fn members(State(shared): State<Shared>) -> Response {
     })
 }
 
-pub(crate) async fn nodes(State(shared): State<Shared>) -> Response {
+pub(crate) async fn nodes(State(shared): State<HandlerState>) -> Response {
     let snapshot = shared.agent.cluster.snapshot();
     let keys = (0..snapshot.live()).collect();
     list(&shared.agent.cluster, snapshot, keys, |snapshot, index: usize| {
@@ -32,8 +32,8 @@ pub(crate) async fn nodes(State(shared): State<Shared>) -> Response {
 }
 
 pub(crate) async fn connect(
-    State(shared): State<Shared>,
-    Input(request): Input<ConnectRequest>,
+    State(shared): State<HandlerState>,
+    JsonBody(request): JsonBody<ConnectRequest>,
 ) -> Response {
     if let Err(error) = request.peer.parse::<Seed>() {
         return invalid(error);
@@ -54,8 +54,8 @@ pub(crate) async fn connect(
 }
 
 pub(crate) async fn ping(
-    State(shared): State<Shared>,
-    Input(request): Input<PingRequest>,
+    State(shared): State<HandlerState>,
+    JsonBody(request): JsonBody<PingRequest>,
 ) -> Response {
     if let Err(error) = NodeName::parse(&request.name) {
         return invalid(error);
@@ -77,8 +77,8 @@ pub(crate) async fn ping(
 }
 
 pub(crate) async fn forget(
-    State(shared): State<Shared>,
-    Input(request): Input<ForgetRequest>,
+    State(shared): State<HandlerState>,
+    JsonBody(request): JsonBody<ForgetRequest>,
 ) -> Response {
     let name = match NodeName::parse(&request.name) {
         Ok(name) => name,
@@ -93,19 +93,19 @@ pub(crate) async fn forget(
     }
 }
 
-pub(crate) async fn refresh(State(shared): State<Shared>) -> Response {
+pub(crate) async fn refresh(State(shared): State<HandlerState>) -> Response {
     or_stopped(shared.agent.cluster.refresh_seeds().await)
 }
 
-pub(crate) async fn leave(State(shared): State<Shared>) -> Json<()> {
+pub(crate) async fn leave(State(shared): State<HandlerState>) -> Json<()> {
     tracing::info!("leaving: asked by a client");
     shared.agent.cluster.leave().await;
     Json(())
 }
 
 pub(crate) async fn block(
-    State(shared): State<Shared>,
-    Input(request): Input<BlockRequest>,
+    State(shared): State<HandlerState>,
+    JsonBody(request): JsonBody<BlockRequest>,
 ) -> Response {
     tracing::warn!(addrs = ?request.addrs, "fault injection: these addresses are cut off");
     or_stopped(shared.agent.cluster.block(request.addrs).await)

@@ -12,14 +12,14 @@ use chisme::PublishError;
 use chisme::proto::{MAX_TOPIC_BYTES, PublishError as MessageError};
 use tokio::time::timeout;
 
-use super::events::KEEP_ALIVE;
+use super::events::KEEP_ALIVE_INTERVAL;
 use crate::api::messages::PublishRequest;
 use crate::http::errors::{invalid, or_stopped, problem};
-use crate::http::handler_state::Shared;
-use crate::http::json_body::Input;
+use crate::http::handler_state::HandlerState;
+use crate::http::json_body::JsonBody;
 
 pub(crate) async fn messages(
-    State(shared): State<Shared>,
+    State(shared): State<HandlerState>,
     Path(topic): Path<String>,
     headers: HeaderMap,
 ) -> Response {
@@ -29,8 +29,8 @@ pub(crate) async fn messages(
     let known = headers.get("last-event-id").and_then(|id| id.to_str().ok());
     let reader = shared.agent.messages.read(topic, known);
     let start = (reader, Duration::ZERO);
-    let stream = futures_util::stream::unfold(start, async |(mut reader, patience)| {
-        let event = if let Ok(next) = timeout(patience, reader.next()).await {
+    let stream = futures_util::stream::unfold(start, async |(mut reader, idle_timeout)| {
+        let event = if let Ok(next) = timeout(idle_timeout, reader.next()).await {
             let (id, line) = next?;
             let event = Event::default().id(id).event(line.event.as_str()).json_data(&line);
             event.expect("a line is valid JSON")
@@ -38,15 +38,15 @@ pub(crate) async fn messages(
             // An id without a message, at once and in silence. So a client can go on there after it has lost its connection.
             Event::default().id(reader.position())
         };
-        Some((Ok::<_, Infallible>(event), (reader, KEEP_ALIVE)))
+        Some((Ok::<_, Infallible>(event), (reader, KEEP_ALIVE_INTERVAL)))
     });
     Sse::new(stream).into_response()
 }
 
 pub(crate) async fn publish(
-    State(shared): State<Shared>,
+    State(shared): State<HandlerState>,
     Path(topic): Path<String>,
-    Input(message): Input<PublishRequest>,
+    JsonBody(message): JsonBody<PublishRequest>,
 ) -> Response {
     let cluster = &shared.agent.cluster;
     let published = if message.latest {

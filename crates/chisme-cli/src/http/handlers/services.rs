@@ -12,15 +12,15 @@ use crate::api::health_check::{Check, CheckPlan};
 use crate::api::services::{Offer, Owner, StatusChange};
 use crate::http::access::Access;
 use crate::http::errors::{changed, invalid, problem};
-use crate::http::handler_state::Shared;
-use crate::http::json_body::Input;
+use crate::http::handler_state::HandlerState;
+use crate::http::json_body::JsonBody;
 use crate::http::json_list::{InstanceKey, list};
 use crate::process::panics::{self, Panicked};
 
 /// The maximum length of the owner of a lease in bytes. The agent saves each owner for its next start.
 const MAX_OWNER_BYTES: usize = 256;
 
-pub(crate) async fn services(State(shared): State<Shared>) -> Response {
+pub(crate) async fn services(State(shared): State<HandlerState>) -> Response {
     let snapshot = shared.agent.cluster.snapshot();
     let mut keys = Vec::new();
     for instances in snapshot.services().values() {
@@ -29,7 +29,10 @@ pub(crate) async fn services(State(shared): State<Shared>) -> Response {
     list(&shared.agent.cluster, snapshot, keys, |snapshot, key| key.instance(snapshot))
 }
 
-pub(crate) async fn instances(State(shared): State<Shared>, Path(name): Path<String>) -> Response {
+pub(crate) async fn instances(
+    State(shared): State<HandlerState>,
+    Path(name): Path<String>,
+) -> Response {
     let snapshot = shared.agent.cluster.snapshot();
     let mut instances = snapshot.instances(&name);
     // The same order as `Cluster::instances`, which would take another snapshot.
@@ -40,10 +43,10 @@ pub(crate) async fn instances(State(shared): State<Shared>, Path(name): Path<Str
 }
 
 pub(crate) async fn register(
-    State(shared): State<Shared>,
+    State(shared): State<HandlerState>,
     Path(name): Path<String>,
     Query(Owner { owner }): Query<Owner>,
-    Input(offer): Input<Offer>,
+    JsonBody(offer): JsonBody<Offer>,
 ) -> Response {
     if let Some(CheckPlan { target: Check::Command(_), .. }) = &offer.check
         && shared.access != Access::Owner
@@ -75,10 +78,10 @@ fn service_changed(result: Result<(), ServiceError>) -> Response {
 }
 
 pub(crate) async fn set_status(
-    State(shared): State<Shared>,
+    State(shared): State<HandlerState>,
     Path(name): Path<String>,
     Query(Owner { owner }): Query<Owner>,
-    Input(change): Input<StatusChange>,
+    JsonBody(change): JsonBody<StatusChange>,
 ) -> Response {
     let services = &shared.agent.services;
     let owner = owner.as_deref();
@@ -87,7 +90,7 @@ pub(crate) async fn set_status(
 }
 
 pub(crate) async fn deregister(
-    State(shared): State<Shared>,
+    State(shared): State<HandlerState>,
     Path(name): Path<String>,
     Query(Owner { owner }): Query<Owner>,
 ) -> Response {

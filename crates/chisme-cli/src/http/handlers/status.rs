@@ -11,22 +11,22 @@ use tokio::task::JoinSet;
 
 use crate::api::status::Readiness;
 use crate::http::errors::or_stopped;
-use crate::http::handler_state::Shared;
+use crate::http::handler_state::HandlerState;
 use crate::process::panics::{self, Panicked};
 
 /// A node that meets nobody is ready after this time. It may be the first one, or the last one left.
-const READY_ALONE: Duration = Duration::from_secs(10);
+const READY_ALONE_AFTER: Duration = Duration::from_secs(10);
 
 /// A page that shows the agent and its cluster.
 const PAGE: &str = include_str!("../page.html");
 
 /// The page may only ask this agent.
-const POLICY: &str = "default-src 'none'; connect-src 'self'; img-src data:; script-src 'unsafe-inline'; \
+const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; connect-src 'self'; img-src data:; script-src 'unsafe-inline'; \
      style-src 'unsafe-inline'; frame-ancestors 'none'";
 
-pub(crate) async fn ready(State(shared): State<Shared>) -> Response {
+pub(crate) async fn ready(State(shared): State<HandlerState>) -> Response {
     let cluster = &shared.agent.cluster;
-    let ready = cluster.is_ready(READY_ALONE);
+    let ready = cluster.is_ready(READY_ALONE_AFTER);
     let health = cluster.health();
     let reason = match ready {
         true if health.has_joined => "the node has joined the cluster",
@@ -41,21 +41,21 @@ pub(crate) async fn ready(State(shared): State<Shared>) -> Response {
 pub(crate) async fn page() -> Response {
     let headers = [
         (header::CONTENT_TYPE, "text/html; charset=utf-8"),
-        (header::CONTENT_SECURITY_POLICY, POLICY),
+        (header::CONTENT_SECURITY_POLICY, CONTENT_SECURITY_POLICY),
     ];
     (headers, PAGE).into_response()
 }
 
-pub(crate) async fn metrics(State(shared): State<Shared>) -> Response {
+pub(crate) async fn metrics(State(shared): State<HandlerState>) -> Response {
     let text = shared.agent.metrics.render();
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response()
 }
 
-pub(crate) async fn health(State(shared): State<Shared>) -> Json<Health> {
+pub(crate) async fn health(State(shared): State<HandlerState>) -> Json<Health> {
     Json(shared.agent.cluster.health())
 }
 
-pub(crate) async fn status(State(shared): State<Shared>) -> Result<Response, Panicked> {
+pub(crate) async fn status(State(shared): State<HandlerState>) -> Result<Response, Panicked> {
     // In a task, because a reader that waits for its turn must not hold the lock. The task ends with the request.
     let mut task = JoinSet::new();
     task.spawn(panics::isolate_async(async move {

@@ -9,16 +9,16 @@ use chisme::RecordEdit;
 
 use crate::api::services::TagChanges;
 use crate::http::errors::changed;
-use crate::http::handler_state::Shared;
-use crate::http::json_body::Input;
+use crate::http::handler_state::HandlerState;
+use crate::http::json_body::JsonBody;
 
-pub(crate) async fn tags(State(shared): State<Shared>) -> Response {
+pub(crate) async fn tags(State(shared): State<HandlerState>) -> Response {
     Json(&shared.agent.cluster.record().tags).into_response()
 }
 
 pub(crate) async fn set_tags(
-    State(shared): State<Shared>,
-    Input(tags): Input<BTreeMap<String, String>>,
+    State(shared): State<HandlerState>,
+    JsonBody(tags): JsonBody<BTreeMap<String, String>>,
 ) -> Response {
     let result = shared.agent.cluster.set_tags(tags).await;
     shared.agent.services.save().await;
@@ -26,8 +26,8 @@ pub(crate) async fn set_tags(
 }
 
 pub(crate) async fn change_tags(
-    State(shared): State<Shared>,
-    Input(tags): Input<TagChanges>,
+    State(shared): State<HandlerState>,
+    JsonBody(tags): JsonBody<TagChanges>,
 ) -> Response {
     let mut set = BTreeMap::new();
     let mut removed = Vec::new();

@@ -56,14 +56,14 @@ pub(crate) async fn list(client: &Client, json: bool) -> anyhow::Result<ExitCode
         out(&format!("{}\n", serde_json::to_string(&lines)?))?;
     } else {
         for line in &lines {
-            out(&for_people(line, members.len()))?;
+            out(&as_text(line, members.len()))?;
         }
     }
     warn_of_silent(&members);
     Ok(ExitCode::SUCCESS)
 }
 
-fn for_people(line: &Line, members: usize) -> String {
+fn as_text(line: &Line, members: usize) -> String {
     let Line { key, seals, accepts, missing, here } = line;
     let mut text = format!("{key}  {seals} of {members} members seal with it, {accepts} accept it");
     if let Some(KeyRow { cookie, last_used, .. }) = here {

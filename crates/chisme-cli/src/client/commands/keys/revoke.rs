@@ -11,7 +11,7 @@ use super::steps::{Silent, seal_until_saved, take_step, without};
 use super::warnings::{NEED_COOKIE, names, report_away};
 use crate::api::keys::KeyStep;
 use crate::client::connection::Client;
-use crate::client::exit_status::wrong;
+use crate::client::exit_status::usage_error;
 
 /// `chisme keys revoke`
 pub(crate) async fn revoke(
@@ -22,7 +22,7 @@ pub(crate) async fn revoke(
     let key = key.to_string();
     let mut roster = Roster::read(client, without_missing).await?;
     roster.expect_all_up(client).await?;
-    let members = client.revoke_key(&key).await.map_err(wrong)?;
+    let members = client.revoke_key(&key).await.map_err(usage_error)?;
     let mut unsaved = Vec::new();
     for row in members.iter().filter(|row| !row.saved) {
         unsaved.push(row.name.clone());

@@ -12,12 +12,14 @@ use chisme_terminal::{UsageError, complain, out};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::roster::{MISSING_ADVICE, Roster};
-use super::steps::{PAUSE, Silent, expect_no_refusal, seal_until_saved, take_step, without};
+use super::steps::{
+    RETRY_INTERVAL, Silent, expect_no_refusal, seal_until_saved, take_step, without,
+};
 use super::warnings::{NEED_COOKIE, names, report_away, warn_of_silent, warn_of_unsaved};
 use crate::api::cookie_text::CookieText;
 use crate::api::keys::{KeyStep, MemberKeysRow};
-use crate::client::connection::{Client, LONGEST_WAIT};
-use crate::client::exit_status::wrong;
+use crate::client::connection::{Client, MAX_WAIT_TIMEOUT};
+use crate::client::exit_status::usage_error;
 use crate::config::cookie::generate::weakness;
 use crate::config::cookie::read::new_from;
 
@@ -59,8 +61,8 @@ pub(crate) async fn rotate(
     }
     warn_of_silent(&before);
 
-    let added = client.add_key(cookie).await.map_err(wrong)?;
-    let timeout = timeout.min(LONGEST_WAIT);
+    let added = client.add_key(cookie).await.map_err(usage_error)?;
+    let timeout = timeout.min(MAX_WAIT_TIMEOUT);
     let key = added.key;
     let mut rotation = Rotation { client, key, timeout, without_missing, roster };
     expect_no_refusal(&added.members, &rotation.key, KeyStep::Accept)?;
@@ -97,7 +99,7 @@ impl Rotation {
             KeyStep::Only => "reject all other keys",
         };
         let end = Instant::now() + self.timeout;
-        let mut members = self.ask(step).await?;
+        let mut members = self.send_step(step).await?;
         let mut printed = String::new();
         loop {
             let missing = without(&members, step, &self.key, Silent::Counted);
@@ -123,16 +125,16 @@ impl Rotation {
                 complain(&state);
                 printed = state;
             }
-            sleep(PAUSE).await;
+            sleep(RETRY_INTERVAL).await;
             // The agent waits for silent members, perhaps beyond the end.
-            if let Ok(answer) = timeout_at(end, self.ask(step)).await {
+            if let Ok(answer) = timeout_at(end, self.send_step(step)).await {
                 members = answer?;
             }
         }
     }
 
     /// Asks all members to take a step. Returns the expected members with their keys.
-    async fn ask(&mut self, step: KeyStep) -> anyhow::Result<Vec<MemberKeysRow>> {
+    async fn send_step(&mut self, step: KeyStep) -> anyhow::Result<Vec<MemberKeysRow>> {
         let members = take_step(&self.client, &self.key, step).await?;
         Ok(self.roster.complete(&self.client, members).await?)
     }

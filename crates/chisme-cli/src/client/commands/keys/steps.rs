@@ -9,13 +9,13 @@ use tokio::time::{Instant, sleep};
 use super::warnings::names;
 use crate::api::keys::{KeyStep, MemberKeysRow};
 use crate::client::connection::Client;
-use crate::client::exit_status::wrong;
+use crate::client::exit_status::usage_error;
 
 /// The pause before members are asked again.
-pub(super) const PAUSE: Duration = Duration::from_millis(200);
+pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How long members may take to save a new cookie.
-const SAVING: Duration = Duration::from_secs(5);
+const SAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl KeyStep {
     /// Returns whether a member with these keys has taken the step.
@@ -38,7 +38,7 @@ pub(super) async fn take_step(
     key: &str,
     step: KeyStep,
 ) -> anyhow::Result<Vec<MemberKeysRow>> {
-    let members = client.use_key(key, step).await.map_err(wrong)?;
+    let members = client.use_key(key, step).await.map_err(usage_error)?;
     expect_no_refusal(&members, key, step)?;
     Ok(members)
 }
@@ -101,7 +101,7 @@ pub(super) async fn seal_until_saved(
             can_save.insert(&row.name);
         }
     }
-    let end = Instant::now() + SAVING;
+    let end = Instant::now() + SAVE_TIMEOUT;
     loop {
         let mut unsaved = Vec::new();
         for row in client.use_key(new, KeyStep::Seal).await? {
@@ -113,6 +113,6 @@ pub(super) async fn seal_until_saved(
         if !may_follow || Instant::now() >= end {
             return Ok(unsaved);
         }
-        sleep(PAUSE).await;
+        sleep(RETRY_INTERVAL).await;
     }
 }
