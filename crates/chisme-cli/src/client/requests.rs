@@ -17,26 +17,6 @@ use crate::api::messages::PublishRequest;
 use crate::api::services::{Offer, StatusChange, TagChanges};
 use crate::api::status::StatusReport;
 
-fn service_path(name: &str, owner: Option<&str>) -> String {
-    match owner {
-        Some(owner) => format!("/v1/services/{name}?owner={owner}"),
-        None => format!("/v1/services/{name}"),
-    }
-}
-
-/// Returns the path of a topic, which may be any text.
-fn messages_path(topic: &str) -> String {
-    let mut path = "/v1/messages/".to_owned();
-    for byte in topic.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~/".contains(&byte) {
-            path.push(byte.into());
-        } else {
-            path += &format!("%{byte:02X}");
-        }
-    }
-    path
-}
-
 impl Client {
     /// Returns all members: the agent itself, those that are up, and those that are down or have
     /// left.
@@ -195,4 +175,24 @@ impl Client {
     ) -> Result<EventStream, ClientError> {
         self.follow_after(&messages_path(topic), known).await
     }
+}
+
+fn service_path(name: &str, owner: Option<&str>) -> String {
+    match owner {
+        Some(owner) => format!("/v1/services/{name}?owner={owner}"),
+        None => format!("/v1/services/{name}"),
+    }
+}
+
+/// Returns the path of a topic, which may be any text.
+fn messages_path(topic: &str) -> String {
+    let mut path = "/v1/messages/".to_owned();
+    for byte in topic.bytes() {
+        if byte.is_ascii_alphanumeric() || b"-._~/".contains(&byte) {
+            path.push(byte.into());
+        } else {
+            path += &format!("%{byte:02X}");
+        }
+    }
+    path
 }

@@ -22,60 +22,6 @@ pub(crate) struct Claim {
     pub(super) socket: PathBuf,
 }
 
-impl Claim {
-    /// Writes the description of this agent.
-    pub(crate) fn publish(&self, mut node: NodeFile) -> anyhow::Result<()> {
-        node.socket = self.socket.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        replace_file(&self.json, &serde_json::to_vec(&node)?)
-            .with_context(|| format!("cannot write {}", self.json.display()))
-    }
-
-    /// Returns whether the socket is there, in this directory.
-    pub(crate) fn is_in(&self, dir: &RuntimeDir) -> bool {
-        self.socket.parent() == Some(&dir.path) && self.socket.exists()
-    }
-
-    /// Returns whether others find the description of this agent.
-    pub(crate) fn is_described(&self) -> bool {
-        self.json.exists()
-    }
-
-    /// Returns the path of the control socket.
-    pub(crate) fn socket(&self) -> &Path {
-        &self.socket
-    }
-
-    /// Returns the path of the file for the next agent with this name.
-    pub(crate) fn store_path(&self) -> PathBuf {
-        self.json.with_extension("saved")
-    }
-
-    fn remove_files(&self) {
-        // They may be missing: an agent that is starting has no JSON file yet.
-        _ = fs::remove_file(&self.json);
-        _ = fs::remove_file(&self.socket);
-    }
-}
-
-impl Drop for Claim {
-    fn drop(&mut self) {
-        self.remove_files();
-    }
-}
-
-pub(super) fn is_listening(socket: &Path) -> bool {
-    UnixStream::connect(socket).is_ok()
-}
-
-/// FNV-1a with 64 bits. It is the same in all builds, unlike the hash of the standard library.
-fn fnv(bytes: &[u8]) -> u64 {
-    let mut hash: u64 = 0xcbf2_9ce4_8422_2325;
-    for byte in bytes {
-        hash = (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
-    }
-    hash
-}
-
 impl RuntimeDir {
     /// Creates the control socket of `name`, with mode 0600.
     ///
@@ -128,4 +74,58 @@ impl RuntimeDir {
         }
         Ok(hashed)
     }
+}
+
+impl Claim {
+    /// Writes the description of this agent.
+    pub(crate) fn publish(&self, mut node: NodeFile) -> anyhow::Result<()> {
+        node.socket = self.socket.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        replace_file(&self.json, &serde_json::to_vec(&node)?)
+            .with_context(|| format!("cannot write {}", self.json.display()))
+    }
+
+    /// Returns whether the socket is there, in this directory.
+    pub(crate) fn is_in(&self, dir: &RuntimeDir) -> bool {
+        self.socket.parent() == Some(&dir.path) && self.socket.exists()
+    }
+
+    /// Returns whether others find the description of this agent.
+    pub(crate) fn is_described(&self) -> bool {
+        self.json.exists()
+    }
+
+    /// Returns the path of the control socket.
+    pub(crate) fn socket(&self) -> &Path {
+        &self.socket
+    }
+
+    /// Returns the path of the file for the next agent with this name.
+    pub(crate) fn store_path(&self) -> PathBuf {
+        self.json.with_extension("saved")
+    }
+
+    fn remove_files(&self) {
+        // They may be missing: an agent that is starting has no JSON file yet.
+        _ = fs::remove_file(&self.json);
+        _ = fs::remove_file(&self.socket);
+    }
+}
+
+impl Drop for Claim {
+    fn drop(&mut self) {
+        self.remove_files();
+    }
+}
+
+pub(super) fn is_listening(socket: &Path) -> bool {
+    UnixStream::connect(socket).is_ok()
+}
+
+/// FNV-1a with 64 bits. It is the same in all builds, unlike the hash of the standard library.
+fn fnv(bytes: &[u8]) -> u64 {
+    let mut hash: u64 = 0xcbf2_9ce4_8422_2325;
+    for byte in bytes {
+        hash = (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
+    }
+    hash
 }

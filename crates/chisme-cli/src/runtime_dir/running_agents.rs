@@ -16,17 +16,6 @@ use super::node_file::{NodeFile, read_node};
 /// The maximum number of agents that are read from the directory.
 const MAX_NODES: usize = 1024;
 
-fn names(nodes: &[NodeFile]) -> String {
-    let names: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
-    names.join(", ")
-}
-
-fn process_lives(pid: u32) -> bool {
-    let Some(pid) = i32::try_from(pid).ok().and_then(Pid::from_raw) else { return false };
-    // A process of another user lives, too, although it must not be signalled.
-    test_kill_process(pid) != Err(Errno::SRCH)
-}
-
 impl RuntimeDir {
     /// Returns all running agents, sorted by name. Removes the files of dead ones.
     pub(crate) fn nodes(&self) -> Vec<NodeFile> {
@@ -118,4 +107,15 @@ impl RuntimeDir {
         };
         Err(UsageError::new(error).into())
     }
+}
+
+fn names(nodes: &[NodeFile]) -> String {
+    let names: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
+    names.join(", ")
+}
+
+fn process_lives(pid: u32) -> bool {
+    let Some(pid) = i32::try_from(pid).ok().and_then(Pid::from_raw) else { return false };
+    // A process of another user lives, too, although it must not be signalled.
+    test_kill_process(pid) != Err(Errno::SRCH)
 }

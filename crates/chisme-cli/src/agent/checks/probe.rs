@@ -11,33 +11,6 @@ use super::http::get;
 use super::tcp::{connect, is_resource_exhaustion};
 use crate::api::health_check::Check;
 
-/// The result of a check of a service that has not failed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Outcome {
-    Works,
-    /// The check could not begin.
-    Unknown,
-}
-
-/// The processes of a command. Dropping it kills them.
-struct ProcessGroup(Option<Pid>);
-
-impl Drop for ProcessGroup {
-    fn drop(&mut self) {
-        if let Some(leader) = self.0 {
-            // They may have ended meanwhile.
-            let _ = kill_process_group(leader, Signal::KILL);
-        }
-    }
-}
-
-fn reason(error: &(dyn Error + 'static)) -> String {
-    match error.downcast_ref::<io::Error>() {
-        Some(error) => system(error),
-        None => chisme_terminal::with_causes(error),
-    }
-}
-
 impl Check {
     /// Runs the check once. The error says why the service does not work.
     pub(super) async fn run(&self) -> Result<Outcome, String> {
@@ -87,6 +60,33 @@ impl Check {
                 if status.success() { Ok(Outcome::Works) } else { Err(status.to_string()) }
             }
         }
+    }
+}
+
+/// The result of a check of a service that has not failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Outcome {
+    Works,
+    /// The check could not begin.
+    Unknown,
+}
+
+/// The processes of a command. Dropping it kills them.
+struct ProcessGroup(Option<Pid>);
+
+impl Drop for ProcessGroup {
+    fn drop(&mut self) {
+        if let Some(leader) = self.0 {
+            // They may have ended meanwhile.
+            let _ = kill_process_group(leader, Signal::KILL);
+        }
+    }
+}
+
+fn reason(error: &(dyn Error + 'static)) -> String {
+    match error.downcast_ref::<io::Error>() {
+        Some(error) => system(error),
+        None => chisme_terminal::with_causes(error),
     }
 }
 
