@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use chisme::seed::Seed;
 use chisme::{Instance, Member, NodeName};
 use hyper::Method;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
 
 use super::connection::{Client, ClientError, EventStream};
 use crate::api::cookie_text::CookieText;
@@ -16,6 +17,10 @@ use crate::api::members::{
 use crate::api::messages::PublishRequest;
 use crate::api::services::{Offer, StatusChange, TagChanges};
 use crate::api::status::StatusReport;
+
+/// The bytes that are percent-encoded: all but the unreserved characters of RFC 3986, and the slashes within a name.
+const ESCAPED: &AsciiSet =
+    &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/');
 
 impl Client {
     /// Returns all members: the agent itself, those that are up, and those that are down or have
@@ -31,7 +36,7 @@ impl Client {
 
     /// Returns the running instances of a service. `name` must be valid.
     pub(crate) async fn instances(&self, name: &str) -> Result<Vec<Instance>, ClientError> {
-        self.call(Method::GET, &format!("/v1/instances/{name}"), &()).await
+        self.call(Method::GET, &format!("/v1/instances/{}", escape(name)), &()).await
     }
 
     /// Registers a service at the agent's node, or renews the lease of `owner`. `name` must be valid.
@@ -178,21 +183,29 @@ impl Client {
 }
 
 fn service_path(name: &str, owner: Option<&str>) -> String {
+    let name = escape(name);
     match owner {
-        Some(owner) => format!("/v1/services/{name}?owner={owner}"),
+        Some(owner) => format!("/v1/services/{name}?owner={}", escape(owner)),
         None => format!("/v1/services/{name}"),
     }
 }
 
 /// Returns the path of a topic, which may be any text.
 fn messages_path(topic: &str) -> String {
-    let mut path = "/v1/messages/".to_owned();
-    for byte in topic.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~/".contains(&byte) {
-            path.push(byte.into());
-        } else {
-            path += &format!("%{byte:02X}");
-        }
+    format!("/v1/messages/{}", escape(topic))
+}
+
+fn escape(text: &str) -> PercentEncode<'_> {
+    utf8_percent_encode(text, ESCAPED)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn paths_keep_slashes_and_escape_the_rest() {
+        assert_eq!(messages_path("a/b-c._~ ?#%é"), "/v1/messages/a/b-c._~%20%3F%23%25%C3%A9");
+        assert_eq!(service_path("shop/api", Some("a&b")), "/v1/services/shop/api?owner=a%26b");
     }
-    path
 }
