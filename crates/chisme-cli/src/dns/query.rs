@@ -1,10 +1,10 @@
 //! Parses a DNS query, and rejects malformed ones (RFC 1035, section 4).
 
 use hickory_proto::op::{
-    Edns, Header, HeaderCounts, Message, MessageType, Metadata, OpCode, ResponseCode,
+    self, Edns, Header, HeaderCounts, Message, MessageType, Metadata, OpCode, ResponseCode,
 };
 use hickory_proto::rr::{DNSClass, RecordType};
-use hickory_proto::serialize::binary::{BinDecodable, BinDecoder, BinEncodable, BinEncoder};
+use hickory_proto::serialize::binary::{BinDecodable, BinDecoder, BinEncodable};
 
 /// The longest answer to a client that does not say what it can receive by UDP (RFC 1035, section 4.2.1).
 const PLAIN_UDP_BYTES: usize = 512;
@@ -27,9 +27,8 @@ pub(super) struct Query {
     /// The name in lower case. A character stands for each byte, so both have the same length.
     pub(super) name: String,
     pub(super) kind: RecordType,
-    class: DNSClass,
-    /// The query as the client has written it. Many clients check that the answer repeats it.
-    pub(super) section: Vec<u8>,
+    /// The question section as the client has written it. Many clients check that the response repeats its case.
+    pub(super) question: op::Query,
     pub(super) request: Metadata,
     pub(super) edns: Option<Edns>,
 }
@@ -41,7 +40,7 @@ impl Query {
             return Some(ResponseCode::BADVERS);
         }
         let is_transfer = matches!(self.kind, RecordType::AXFR | RecordType::IXFR);
-        let is_internet = matches!(self.class, DNSClass::IN | DNSClass::ANY);
+        let is_internet = matches!(self.question.query_class, DNSClass::IN | DNSClass::ANY);
         (is_transfer || !is_internet).then_some(ResponseCode::Refused)
     }
 
@@ -80,13 +79,12 @@ fn read_query(header: &Header, decoder: &mut BinDecoder<'_>) -> Option<Query> {
     if (counts.queries, counts.answers, counts.authorities) != (1, 0, 0) {
         return None;
     }
-    let parsed = hickory_proto::op::Query::read(decoder).ok()?;
+    let question = op::Query::read(decoder).ok()?;
     let additionals = usize::from(counts.additionals);
     let (_, edns, _) =
         Message::read_records(decoder, additionals, true, header.metadata.op_code).ok()?;
     let mut name = String::new();
-    let mut section = Vec::new();
-    for label in parsed.name.iter() {
+    for label in question.name.iter() {
         if !name.is_empty() {
             name.push('.');
         }
@@ -95,32 +93,14 @@ fn read_query(header: &Header, decoder: &mut BinDecoder<'_>) -> Option<Query> {
             let is_usual = byte.is_ascii_graphic() && *byte != b'.';
             name.push(if is_usual { char::from(byte.to_ascii_lowercase()) } else { '\0' });
         }
-        section.push(u8::try_from(label.len()).ok()?);
-        section.extend_from_slice(label);
     }
-    section.push(0);
-    section.extend_from_slice(&u16::from(parsed.query_type).to_be_bytes());
-    section.extend_from_slice(&u16::from(parsed.query_class).to_be_bytes());
-    Some(Query {
-        name,
-        kind: parsed.query_type,
-        class: parsed.query_class,
-        section,
-        request: header.metadata,
-        edns,
-    })
+    Some(Query { name, kind: question.query_type, question, request: header.metadata, edns })
 }
 
 /// Returns an answer that has only a header.
 fn refuse(request: &Metadata, code: ResponseCode) -> Vec<u8> {
     let mut metadata = Metadata::response_from_request(request);
     metadata.response_code = code;
-    header(metadata, HeaderCounts::default())
-}
-
-pub(super) fn header(metadata: Metadata, counts: HeaderCounts) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(PLAIN_UDP_BYTES);
-    let header = Header { metadata, counts };
-    header.emit(&mut BinEncoder::new(&mut bytes)).expect("a header is shorter than any limit");
-    bytes
+    let header = Header { metadata, counts: HeaderCounts::default() };
+    header.to_bytes().expect("a header is shorter than any limit")
 }

@@ -230,9 +230,12 @@ fn long_answers_have_whole_records() {
         assert!(answer.metadata.truncation);
         assert_eq!(answer.answers.len(), most);
     }
-    let all: BTreeSet<IpAddr> =
-        ips(&tcp(&responder, BILLING, RecordType::A).answers).into_iter().collect();
-    assert_eq!(all.len(), 2_000);
+    // hickory compresses 120 names, and each further record repeats the name.
+    for (instances, expected) in [(1_400, 1_400), (2_000, 1_471)] {
+        let answer = tcp(&self::responder(0, crowd(instances)), BILLING, RecordType::A);
+        assert!(!answer.metadata.truncation, "no other way has more room");
+        assert_eq!(BTreeSet::from_iter(ips(&answer.answers)).len(), expected);
+    }
 
     let targets = part_of_targets(&responder);
     assert_ne!(targets, part_of_targets(&responder), "the part is random");
@@ -252,6 +255,28 @@ fn part_of_targets(responder: &Responder) -> Vec<Name> {
     assert_eq!(targets, owners, "each target has its address");
     assert!(targets.len() > 500, "{}", targets.len());
     targets
+}
+
+#[test]
+fn truncated_srv_response_has_the_address_of_each_target() {
+    let responder = responder(0, crowd(100));
+    for payload in [None, Some(1232)] {
+        let answer = resolve(&responder, BILLING, RecordType::SRV, Transport::Udp, payload);
+        assert!(answer.metadata.truncation && !answer.answers.is_empty(), "{answer}");
+        assert_eq!(answer.additionals.len(), answer.answers.len());
+    }
+}
+
+#[test]
+fn negative_response_for_a_name_of_many_labels_stays_within_512_bytes() {
+    let domain = Domain::parse(&format!("{0}.{0}", "d".repeat(49))).expect("a domain");
+    let snapshot = Arc::new(Snapshot::new(crowd(1).remove(0), []));
+    let responder = Responder::new(&domain, "dc1", Duration::ZERO, move || Arc::clone(&snapshot));
+    // hickory remembers only the first 64 labels for compression.
+    let queried = format!("{}service.{domain}.", "a.".repeat(70));
+    let answer = resolve(&responder, &queried, RecordType::A, Transport::Udp, None);
+    assert_eq!(answer.metadata.response_code, ResponseCode::NXDomain);
+    assert_eq!(answer.authorities.is_empty(), answer.metadata.truncation);
 }
 
 #[test]
