@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use chisme_proto::{
     ClusterName, Command, Config, Contact, Cookie, Detector, Endpoints, Event, Identity, Input,
-    Instant, KeyRing, LifelineId, MemberState, Node, NodeName, Output, Question, RequestId,
-    Session, StretchedCookie,
+    Instant, KeyRing, LifelineId, MemberState, Node, NodeName, Output, ProbeId, RequestId, Session,
+    StretchedCookie,
 };
 
 const LATENCY: Duration = Duration::from_millis(1);
@@ -35,9 +35,9 @@ enum Firewall {
 
 /// A packet between two nodes.
 enum Packet {
-    Datagram { from: SocketAddr, bytes: Vec<u8>, question: Option<Question> },
-    Refused(Question),
-    KernelAnswered(Question),
+    Datagram { from: SocketAddr, bytes: Vec<u8>, probe: Option<ProbeId> },
+    Refused(ProbeId),
+    HostAnswered(ProbeId),
     Opening { by: usize, lifeline: LifelineId, bytes: Vec<u8> },
     Ended { lifeline: LifelineId, was_open: bool },
 }
@@ -110,19 +110,19 @@ impl World {
     fn drain(&mut self, n: usize) {
         while let Some(output) = self.nodes[n].poll_output() {
             match output {
-                Output::Transmit { to, bytes, question } => {
-                    let forged = question.filter(|_| self.forges && n == 0);
-                    forged.into_iter().for_each(|question| self.send(n, Packet::Refused(question)));
-                    self.send(number(to), Packet::Datagram { from: addr(n), bytes, question });
+                Output::Transmit { to, bytes, probe } => {
+                    let forged = probe.filter(|_| self.forges && n == 0);
+                    forged.into_iter().for_each(|probe| self.send(n, Packet::Refused(probe)));
+                    self.send(number(to), Packet::Datagram { from: addr(n), bytes, probe });
                 }
                 Output::OpenLifeline { lifeline, to, bytes } => {
                     self.send(number(to), Packet::Opening { by: n, lifeline, bytes });
                 }
                 Output::CloseLifeline(lifeline) => _ = self.lifelines.remove(&(n, lifeline)),
-                Output::AskKernel { member, question } => {
+                Output::ProbeHost { member, probe } => {
                     let is_open = !self.firewalls.contains_key(&(n, number(member)));
                     if self.sends_icmp && is_open {
-                        self.send(n, Packet::KernelAnswered(question));
+                        self.send(n, Packet::HostAnswered(probe));
                     }
                 }
                 Output::Event(Event::Down(_)) => self.downs.push(n),
@@ -158,7 +158,7 @@ impl World {
 
     fn arrive(&mut self, n: usize, packet: Packet) {
         match packet {
-            Packet::Datagram { from, bytes, question } => {
+            Packet::Datagram { from, bytes, probe } => {
                 let firewall = self.firewalls.get(&(number(from), n)).copied();
                 let is_refused = self.killed[n] && self.sends_icmp;
                 match firewall.filter(|firewall| *firewall != Firewall::RejectsTcpOnly) {
@@ -167,13 +167,13 @@ impl World {
                     }
                     Some(Firewall::Drops) => {}
                     firewall if firewall.is_some() || is_refused => {
-                        let refused = question.map(Packet::Refused);
+                        let refused = probe.map(Packet::Refused);
                         refused.into_iter().for_each(|refused| self.send(number(from), refused));
                     }
                     _ => {}
                 }
             }
-            Packet::Refused(question) if !self.killed[n] => self.input(n, Input::Refused(question)),
+            Packet::Refused(probe) if !self.killed[n] => self.input(n, Input::Refused(probe)),
             Packet::Opening { by, lifeline, bytes } => {
                 let is_open = !self.killed[n] && !self.firewalls.contains_key(&(by, n));
                 if is_open && self.nodes[n].accept_lifeline(addr(by), &bytes, self.now) {
@@ -185,10 +185,10 @@ impl World {
             Packet::Ended { lifeline, was_open } if !self.killed[n] => {
                 self.input(n, Input::LifelineEnded { lifeline, was_open });
             }
-            Packet::KernelAnswered(question) if !self.killed[n] => {
-                self.input(n, Input::KernelAnswered(question));
+            Packet::HostAnswered(probe) if !self.killed[n] => {
+                self.input(n, Input::HostAnswered(probe));
             }
-            Packet::Refused(_) | Packet::KernelAnswered(_) | Packet::Ended { .. } => {}
+            Packet::Refused(_) | Packet::HostAnswered(_) | Packet::Ended { .. } => {}
         }
     }
 

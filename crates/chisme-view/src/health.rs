@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chisme_proto::{Instant, MemberState, Reach};
+use chisme_proto::{Connectivity, Instant, MemberState};
 
 use crate::Snapshot;
 
@@ -29,8 +29,8 @@ pub struct Health {
 }
 
 impl Health {
-    /// Returns the health of a node at the time `now` of [`Reach::last_heard`].
-    pub fn new(snapshot: &Snapshot, reach: Reach, now: Instant) -> Self {
+    /// Returns the health of a node at the time `now` of [`Connectivity::last_heard`].
+    pub fn new(snapshot: &Snapshot, reach: Connectivity, now: Instant) -> Self {
         let departed = snapshot.departed().iter();
         Self {
             last_heard: reach.last_heard.map(|at| now.saturating_since(at)),

@@ -15,7 +15,7 @@ use chacha20poly1305::aead::AeadInOut;
 use chacha20poly1305::{XChaCha20Poly1305, XNonce};
 use chisme_proto::{
     ClusterName, Command, Config, Contact, Cookie, Encryption, Endpoints, Event, Identity, Input,
-    Instant, KeyRing, Kind, LifelineId, Node, NodeName, Output, Question, Received, RequestId,
+    Instant, KeyRing, Kind, LifelineId, Node, NodeName, Output, ProbeId, Received, RequestId,
     Session, StretchedCookie,
 };
 use hkdf::Hkdf;
@@ -76,7 +76,7 @@ pub enum Report {
     /// The host of a member has refused the last Ping.
     Refused,
     /// The kernel of a member's host has answered.
-    KernelAnswered,
+    HostAnswered,
     /// The last lifeline has ended, and was open or not.
     LifelineEnded(bool),
     /// The seeds resolve to this member.
@@ -112,7 +112,7 @@ pub struct Member {
     down: BTreeSet<NodeName>,
     is_leaving: bool,
     secrets: Secrets,
-    last_question: Option<Question>,
+    last_question: Option<ProbeId>,
     last_lifeline: Option<LifelineId>,
     /// Recorded only by tests, because it slows the fuzzer down.
     reach: Option<Reach>,
@@ -328,7 +328,7 @@ impl Member {
     fn input_of(&self, report: &Report) -> Option<Input<'static>> {
         Some(match *report {
             Report::Refused => Input::Refused(self.last_question?),
-            Report::KernelAnswered => Input::KernelAnswered(self.last_question?),
+            Report::HostAnswered => Input::HostAnswered(self.last_question?),
             Report::LifelineEnded(was_open) => {
                 Input::LifelineEnded { lifeline: self.last_lifeline?, was_open }
             }
@@ -365,12 +365,12 @@ impl Member {
     fn check_outputs(&mut self) {
         while let Some(output) = self.node.poll_output() {
             match output {
-                Output::Transmit { bytes, question, .. } => {
+                Output::Transmit { bytes, probe, .. } => {
                     assert!(bytes.len() <= chisme_proto::MAX_DATAGRAM);
                     self.secrets.read(&bytes);
-                    self.last_question = question.or(self.last_question);
+                    self.last_question = probe.or(self.last_question);
                 }
-                Output::AskKernel { question, .. } => self.last_question = Some(question),
+                Output::ProbeHost { probe, .. } => self.last_question = Some(probe),
                 Output::OpenLifeline { lifeline, .. } => self.last_lifeline = Some(lifeline),
                 Output::Received(Received::Message(message)) if message.from != name(0) => {
                     if let Some(reach) = &mut self.reach {

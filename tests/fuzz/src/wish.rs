@@ -60,7 +60,7 @@ impl Wish {
             Self::Connect(to) => Command::Connect { request, contacts: vec![contact(to)] },
             Self::Ping(number) => Command::Ping { request, name: name(number % NAMES) },
             Self::Encrypt(setting) => Command::Encrypt(*pick(Encryption::ALL, setting)),
-            Self::Follow => Command::FollowContacts,
+            Self::Follow => Command::TrackQuorum,
             Self::Clock(millis) => Command::SetClock(millis),
             Self::Seeds => Command::ResolveSeeds,
             Self::Keys(how, cookie) => {

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use crate::membership::Peer;
 use crate::types::{Id, Status};
 use crate::wire::Body;
-use crate::{LifelineId, Output, Question, Session, StopReason};
+use crate::{LifelineId, Output, ProbeId, Session, StopReason};
 
 /// An action that several components ask for.
 #[derive(Debug)]
@@ -14,7 +14,7 @@ pub(crate) enum Action {
     Send { to: SocketAddr, session: Session, body: Body<'static>, by: Carrier },
     /// Send a body to a member on its path. If the path is unknown, the datagram waits for it. The probe names the
     /// datagram, if the host of the member may refuse it.
-    SendTo { to: Id, body: Body<'static>, question: Option<Question> },
+    SendTo { to: Id, body: Body<'static>, probe: Option<ProbeId> },
     /// Change the status of a member, and spread the change.
     Apply(Id, Status),
     /// Tell a member that it is down here, or has left, within a limit for each member. It refutes that.

@@ -78,7 +78,7 @@ impl<'a> Context<'a> {
     }
 
     pub(crate) fn send_to(&mut self, to: Id, body: Body<'static>) {
-        self.act(Action::SendTo { to, body, question: None });
+        self.act(Action::SendTo { to, body, probe: None });
     }
 
     /// Dials the sender of a datagram, to compare views. The source address of its datagram does not count: an attacker

@@ -16,7 +16,7 @@ use crate::context::{Context, Timer};
 use crate::membership::{Entry, Peer, isolation_timeout};
 use crate::types::{Evidence, Index};
 use crate::wire::{Body, Token};
-use crate::{Answering, Detector, Event, Instant, MemberState, Output, Reach, Usage};
+use crate::{Connectivity, Detector, Event, Instant, MemberState, Output, QuorumCount, Usage};
 
 /// How many members this node asks. The others are no contacts.
 const MAX_TRACKED_MEMBERS: usize = 256;
@@ -62,11 +62,11 @@ impl Quorum {
         Usage::new("contacts", self.members.len(), MAX_TRACKED_MEMBERS)
     }
 
-    pub(crate) fn reach(&self, last_heard: Instant, was_refused: bool) -> Reach {
+    pub(crate) fn reach(&self, last_heard: Instant, was_refused: bool) -> Connectivity {
         let has_joined = self.answered.is_some();
         let last_heard = has_joined.then_some(last_heard);
         let is_refused = was_refused && !has_joined;
-        Reach { last_heard, has_joined, is_cut_off: self.is_cut_off, is_refused }
+        Connectivity { last_heard, has_joined, is_cut_off: self.is_cut_off, is_refused }
     }
 
     /// A member has answered a probe of this node, of whatever kind.
@@ -144,7 +144,7 @@ impl Quorum {
         });
         let all = self.members.values();
         let members = all.filter(|contact| now.saturating_since(contact.since) >= window).count();
-        cx.output(Output::Contacts(Answering { members, until: now + window / 2 }));
+        cx.output(Output::Quorum(QuorumCount { members, until: now + window / 2 }));
 
         let token = Token(cx.rng.random());
         self.probes.push_back((token, now));

@@ -117,7 +117,7 @@ pub enum Event {
 
 /// How well a node reaches others.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Reach {
+pub struct Connectivity {
     /// When the last datagram of another node came.
     pub last_heard: Option<Instant>,
     /// Whether a member has answered this node since its start.

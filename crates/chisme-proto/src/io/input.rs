@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 #[cfg(doc)]
 use super::Output;
-use super::{Command, Contact, LifelineId, Question};
+use super::{Command, Contact, LifelineId, ProbeId};
 
 /// The limit of seed addresses that a node keeps. It drops the others.
 pub const MAX_SEEDS: usize = 256;
@@ -21,9 +21,9 @@ pub enum Input<'a> {
         bytes: &'a [u8],
     },
     /// The host of a member says that no process listens where a probe was sent: an ICMP "port unreachable".
-    Refused(Question),
-    /// The kernel of a member's host has answered [`Output::AskKernel`].
-    KernelAnswered(Question),
+    Refused(ProbeId),
+    /// The kernel of a member's host has answered [`Output::ProbeHost`].
+    HostAnswered(ProbeId),
     /// The connection of [`Output::OpenLifeline`] has ended, or could not be opened.
     LifelineEnded {
         /// The number from the output.

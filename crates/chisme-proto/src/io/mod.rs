@@ -7,7 +7,7 @@ mod output;
 mod reports;
 
 pub use command::{Command, Contact, KeyChange, MAX_CONTACTS, Sibling};
-pub use event::{Event, MAX_REJECTION_SOURCES, MemberView, NodeStatus, Reach};
+pub use event::{Connectivity, Event, MAX_REJECTION_SOURCES, MemberView, NodeStatus};
 pub use input::{Input, MAX_SEEDS};
-pub use output::{Answering, LifelineId, Output, Question, StopReason};
+pub use output::{LifelineId, Output, ProbeId, QuorumCount, StopReason};
 pub use reports::{ContactReport, ContactResult, MemberKeys, Refusal};

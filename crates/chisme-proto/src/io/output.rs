@@ -9,7 +9,7 @@ use crate::{Instant, KeyId, PublishError, Received, RecordError, RequestId, Stre
 
 /// Names a datagram that the host of its receiver may refuse. Only the node knows what is in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Question {
+pub struct ProbeId {
     pub(crate) index: Index,
     pub(crate) number: ProbeNumber,
 }
@@ -31,24 +31,24 @@ pub enum Output {
         /// If it is set, send the datagram from a socket of its own that is connected to the receiver, and hand in
         /// [`Input::Refused`](crate::Input::Refused) if the kernel reports "connection refused". A driver that cannot do that may send it
         /// like any other: then the node finds crashes later.
-        question: Option<Question>,
+        probe: Option<ProbeId>,
     },
     /// Send a datagram from a new socket, and hand in what comes back to it within a second as a datagram from `to`.
     /// Behind a virtual address, the next flow may lead to another host. A driver that cannot do that drops it.
-    AskAnew {
+    TransmitFromNewSocket {
         /// The receiver.
         to: SocketAddr,
         /// The payload, at most [`MAX_DATAGRAM`](crate::MAX_DATAGRAM) bytes.
         bytes: Vec<u8>,
     },
     /// Ask the kernel of a member's host: send an empty datagram to [`KERNEL_PORT`](crate::KERNEL_PORT) there, and hand in
-    /// [`Input::KernelAnswered`](crate::Input::KernelAnswered) if this host itself says "port unreachable" within a second. The word of a router does not
+    /// [`Input::HostAnswered`](crate::Input::HostAnswered) if this host itself says "port unreachable" within a second. The word of a router does not
     /// count, nor does an open connection: both may answer for a dead host. A driver that cannot tell them apart does nothing.
-    AskKernel {
+    ProbeHost {
         /// The address of the member.
         member: SocketAddr,
         /// Returned with the answer.
-        question: Question,
+        probe: ProbeId,
     },
     /// Open a TCP connection, send `bytes`, and keep it open without further traffic. When it ends, hand in
     /// [`Input::LifelineEnded`](crate::Input::LifelineEnded).
@@ -123,8 +123,8 @@ pub enum Output {
         /// The cookie.
         cookie: StretchedCookie,
     },
-    /// How many members answer this node. Comes several times a second after [`Command::FollowContacts`](crate::Command::FollowContacts).
-    Contacts(Answering),
+    /// How many members answer this node. Comes several times a second after [`Command::TrackQuorum`](crate::Command::TrackQuorum).
+    Quorum(QuorumCount),
     /// The node has stopped. It sends nothing more, and ignores all inputs.
     Stopped(StopReason),
 }
@@ -142,14 +142,14 @@ numbered! {
 
 /// How many members answer a node without a gap.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Answering {
+pub struct QuorumCount {
     /// Their number, without the node itself.
     pub members: usize,
     /// After this moment the number is outdated. Then the process was stopped.
     pub until: Instant,
 }
 
-impl Answering {
+impl QuorumCount {
     /// Returns whether the node and these members are more than half of `n` nodes.
     pub fn are_majority_of(self, n: usize, now: Instant) -> bool {
         now <= self.until && (self.members + 1) * 2 > n

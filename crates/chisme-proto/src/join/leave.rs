@@ -7,7 +7,7 @@ use crate::context::{Action, Context, Timer};
 use crate::membership::Entry;
 use crate::types::NameHash;
 use crate::wire::Body;
-use crate::{Answering, Instant, Output, StopReason};
+use crate::{Instant, Output, QuorumCount, StopReason};
 
 /// How many members are told, and how many acknowledgements are enough.
 const LEAVE_FANOUT: usize = 8;
@@ -30,7 +30,7 @@ impl Leave {
             cx.timers.clear(timer);
         }
         // The others may choose a successor from now on.
-        cx.output(Output::Contacts(Answering::default()));
+        cx.output(Output::Quorum(QuorumCount::default()));
         self.since = cx.now;
         self.due(cx);
     }

@@ -37,7 +37,7 @@ impl Node {
             Command::SetClock(unix_millis) => self.local.clock.set(unix_millis, self.now),
             Command::SetAddresses { endpoints, all } => self.move_to(endpoints, all),
             Command::ResolveSeeds => self.output(Output::ResolveSeeds),
-            Command::FollowContacts => {
+            Command::TrackQuorum => {
                 if self.timers.at(Timer::Quorum).is_none() {
                     self.run(|components, cx| components.quorum.due(cx));
                 }

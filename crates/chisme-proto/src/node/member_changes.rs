@@ -144,7 +144,7 @@ impl Node {
             self.run(|components, cx| components.lifelines.path_found(&id, cx));
         }
         for bytes in self.components.paths.take_held(&id, self.now) {
-            self.output(Output::Transmit { to: path, bytes, question: None });
+            self.output(Output::Transmit { to: path, bytes, probe: None });
         }
     }
 

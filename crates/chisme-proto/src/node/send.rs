@@ -6,7 +6,7 @@ use super::Node;
 use crate::context::{Carrier, FirstPing};
 use crate::types::Id;
 use crate::wire::{Body, MessageBody};
-use crate::{Event, Output, Question, Session};
+use crate::{Event, Output, ProbeId, Session};
 
 /// The limit of datagrams that wait for the driver. Others are dropped and counted.
 pub const MAX_OUTPUTS: usize = 16_384;
@@ -33,8 +33,8 @@ impl Node {
     pub(super) fn send(&mut self, to: SocketAddr, session: Session, body: &Body<'_>, by: Carrier) {
         let bytes = self.run(|components, cx| components.security.seal(session, body, None, cx));
         self.output(match by {
-            Carrier::Datagram => Output::Transmit { to, bytes, question: None },
-            Carrier::NewSocket => Output::AskAnew { to, bytes },
+            Carrier::Datagram => Output::Transmit { to, bytes, probe: None },
+            Carrier::NewSocket => Output::TransmitFromNewSocket { to, bytes },
             Carrier::Lifeline(lifeline) => Output::OpenLifeline { lifeline, to, bytes },
         });
     }
@@ -46,14 +46,14 @@ impl Node {
         to: &Id,
         body: &Body<'_>,
         digest: Option<u64>,
-        question: Option<Question>,
+        probe: Option<ProbeId>,
     ) {
         let Some(entry) = self.members.at(to.index) else { return };
         let path = entry.path();
         let bytes =
             self.run(|components, cx| components.security.seal(to.session, body, digest, cx));
         match path {
-            Some(to) => self.output(Output::Transmit { to, bytes, question }),
+            Some(to) => self.output(Output::Transmit { to, bytes, probe }),
             // Its place is for membership. The message comes on another way, or is repeated.
             None if matches!(
                 body,

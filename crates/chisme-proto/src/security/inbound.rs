@@ -115,7 +115,7 @@ impl Security {
         });
         let (header, mut bytes) = self.write(caller, &body, None, cx);
         self.close(&key, &header, &mut bytes, cx);
-        cx.output(Output::Transmit { to, bytes, question: None });
+        cx.output(Output::Transmit { to, bytes, probe: None });
     }
 
     /// Returns a Hello that was sealed with a revoked key, with that key and the session of its sender.

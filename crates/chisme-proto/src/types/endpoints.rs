@@ -11,7 +11,7 @@ pub const DEFAULT_PORT: u16 = 4747;
 /// The number of ports, counted from [`DEFAULT_PORT`], that the nodes of one host take by default.
 pub const PORT_SPAN: u16 = 16;
 
-/// The UDP port at which a node asks the kernel of a member's host, see [`Output::AskKernel`](crate::Output::AskKernel). No node opens it. Where a firewall
+/// The UDP port at which a node asks the kernel of a member's host, see [`Output::ProbeHost`](crate::Output::ProbeHost). No node opens it. Where a firewall
 /// drops such datagrams, a process that freezes for some seconds is called Down.
 pub const KERNEL_PORT: u16 = 4746;
 

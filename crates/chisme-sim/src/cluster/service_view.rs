@@ -51,7 +51,7 @@ impl Cluster {
     pub fn follow_majorities(&mut self) {
         self.world.follows_majorities = true;
         for label in self.running() {
-            self.command(&label, Command::FollowContacts);
+            self.command(&label, Command::TrackQuorum);
         }
     }
 }

@@ -158,7 +158,7 @@ fn timer_always_due_is_unsafe() {
 fn excessive_send_rate_is_unsafe() {
     let storm = |cluster: &mut Cluster| {
         let to = cluster.address("n3");
-        let datagram = || Output::Transmit { to, bytes: vec![0], question: None };
+        let datagram = || Output::Transmit { to, bytes: vec![0], probe: None };
         faulty(&mut cluster.world, 2).says.extend(std::iter::repeat_with(datagram).take(5_000));
         noticed(cluster, 2, Input::Timeout);
     };

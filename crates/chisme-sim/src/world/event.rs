@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use chisme_proto::{LifelineId, Question};
+use chisme_proto::{LifelineId, ProbeId};
 
 use super::network::{Datagram, Journey};
 
@@ -13,7 +13,7 @@ pub(crate) enum Scheduled {
     /// A machine receives an ICMP port unreachable message for a probe of its process.
     Refused(PendingProbe),
     /// The kernel of a machine has answered a probe.
-    KernelAnswered(PendingProbe),
+    HostAnswered(PendingProbe),
     OpenLifeline(Opening),
     LifelineEnded(LifelineEnd),
     Wake(usize),
@@ -38,7 +38,7 @@ pub(crate) enum Scheduled {
 pub(crate) struct PendingProbe {
     pub(crate) host: usize,
     pub(crate) run: u64,
-    pub(crate) question: Question,
+    pub(crate) probe: ProbeId,
 }
 
 /// A datagram held back by a clogged link, its two machines, and its fate after the release.

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use chisme_proto::{
-    Command, Contact, DEFAULT_PORT, Event, Input, Instant, Output, Question, StopReason,
+    Command, Contact, DEFAULT_PORT, Event, Input, Instant, Output, ProbeId, StopReason,
 };
 
 use super::World;
@@ -52,7 +52,7 @@ impl World {
         match event {
             Scheduled::Arrive(datagram, probe) => self.arrive(datagram, probe),
             Scheduled::Refused(probe) => self.refused(probe),
-            Scheduled::KernelAnswered(probe) => self.host_probe_answered(probe),
+            Scheduled::HostAnswered(probe) => self.host_probe_answered(probe),
             Scheduled::OpenLifeline(opening) => self.lifeline_opens(opening),
             Scheduled::LifelineEnded(end) => self.lifeline_ended(end),
             Scheduled::Wake(index) => self.wake(index),
@@ -94,7 +94,7 @@ impl World {
         }
     }
 
-    /// Replies to a question with ICMP port unreachable if no process runs there and the network has
+    /// Replies to a probe with ICMP port unreachable if no process runs there and the network has
     /// this enabled. Only the sockets of questions get such errors.
     fn turn_away(&mut self, index: usize, len: usize, probe: Option<PendingProbe>) {
         let Some(probe) = probe.filter(|_| self.network.port_unreachable) else { return };
@@ -104,11 +104,11 @@ impl World {
         }
     }
 
-    fn refused(&mut self, PendingProbe { host, run, question }: PendingProbe) {
+    fn refused(&mut self, PendingProbe { host, run, probe }: PendingProbe) {
         let machine = &self.hosts[host];
         let reads = machine.process.as_ref().is_some_and(|process| process.reads());
         if reads && machine.run == run {
-            self.feed(host, Input::Refused(question));
+            self.feed(host, Input::Refused(probe));
         }
     }
 
@@ -248,9 +248,11 @@ impl World {
         let now = self.now;
         let record = &mut self.hosts[index].record;
         match output {
-            Output::Transmit { to, bytes, question } => self.transmit(index, to, bytes, question),
-            Output::AskAnew { to, bytes } => self.send_from_ephemeral_port(index, to, bytes),
-            Output::AskKernel { member, question } => self.probe_host(index, member, question),
+            Output::Transmit { to, bytes, probe } => self.transmit(index, to, bytes, probe),
+            Output::TransmitFromNewSocket { to, bytes } => {
+                self.send_from_ephemeral_port(index, to, bytes)
+            }
+            Output::ProbeHost { member, probe } => self.probe_host(index, member, probe),
             Output::OpenLifeline { lifeline, to, bytes } => {
                 self.open_lifeline(index, lifeline, to, bytes);
             }
@@ -274,7 +276,7 @@ impl World {
             // Only hosts that measure who answers need this output.
             Output::Answered { .. } => {}
             Output::Connected { request, report } => record.connected.push((request, report)),
-            Output::Contacts(answering) => record.contacts = Some(answering),
+            Output::Quorum(answering) => record.contacts = Some(answering),
             Output::Ponged { request, rtt } => record.ponged.push((request, rtt)),
             Output::KeysChanged { request, members } => record.keys.push((request, members)),
             Output::NewCookie { key, cookie } => {
@@ -300,14 +302,14 @@ impl World {
         }
     }
 
-    fn transmit(&mut self, index: usize, to: SocketAddr, bytes: Vec<u8>, asks: Option<Question>) {
+    fn transmit(&mut self, index: usize, to: SocketAddr, bytes: Vec<u8>, asks: Option<ProbeId>) {
         let run = self.hosts[index].run;
-        let probe = asks.map(|question| PendingProbe { host: index, run, question });
+        let probe = asks.map(|probe| PendingProbe { host: index, run, probe });
         if probe.is_some() {
             self.hosts[index].last_probe = probe;
         }
         if self.topology.is_some() {
-            // A question leaves from a socket of its own.
+            // A probe leaves from a socket of its own.
             let port =
                 if probe.is_some() { self.ephemeral_ports.next_port() } else { DEFAULT_PORT };
             // The route replaces the source address.

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use chisme_proto::{Input, Question};
+use chisme_proto::{Input, ProbeId};
 
 use super::World;
 use super::event::{PendingProbe, Scheduled};
@@ -11,7 +11,7 @@ use super::network::Fate;
 impl World {
     /// Probes the kernel of the machine that has this address. A machine without a process counts as dead, unless the network
     /// has `port_unreachable`.
-    pub(super) fn probe_host(&mut self, index: usize, member: SocketAddr, question: Question) {
+    pub(super) fn probe_host(&mut self, index: usize, member: SocketAddr, probe: ProbeId) {
         let receiver = self.passage(index, member).machine;
         let Some(host) = self.hosts.get(receiver) else { return };
         let is_dead = host.process.is_none() && !self.network.port_unreachable;
@@ -25,18 +25,15 @@ impl World {
         let Fate::Arrives(back) = self.network.fate_of_segment(receiver, index, arrives) else {
             return;
         };
-        let probe = PendingProbe { host: index, run: self.hosts[index].run, question };
-        self.schedule(arrives + back.after, Scheduled::KernelAnswered(probe));
+        let probe = PendingProbe { host: index, run: self.hosts[index].run, probe };
+        self.schedule(arrives + back.after, Scheduled::HostAnswered(probe));
     }
 
-    pub(super) fn host_probe_answered(
-        &mut self,
-        PendingProbe { host, run, question }: PendingProbe,
-    ) {
+    pub(super) fn host_probe_answered(&mut self, PendingProbe { host, run, probe }: PendingProbe) {
         let machine = &self.hosts[host];
         let reads = machine.process.as_ref().is_some_and(|process| process.reads());
         if reads && machine.run == run {
-            self.feed(host, Input::KernelAnswered(question));
+            self.feed(host, Input::HostAnswered(probe));
         }
     }
 }

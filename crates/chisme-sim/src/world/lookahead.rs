@@ -140,7 +140,7 @@ impl World {
         match event {
             Scheduled::Arrive(datagram, _) => self.receiver(datagram.to),
             Scheduled::OpenLifeline(opening) => self.receiver(opening.to),
-            Scheduled::Refused(asked) | Scheduled::KernelAnswered(asked) => asked.host,
+            Scheduled::Refused(asked) | Scheduled::HostAnswered(asked) => asked.host,
             Scheduled::LifelineEnded(end) => end.host,
             Scheduled::Wake(host)
             | Scheduled::Read { host, .. }

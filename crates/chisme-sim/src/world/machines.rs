@@ -35,7 +35,7 @@ impl World {
         self.notify(|observer, world| observer.started(world, index));
         self.drain(index);
         if self.follows_majorities {
-            self.feed(index, Input::Command(Command::FollowContacts));
+            self.feed(index, Input::Command(Command::TrackQuorum));
         }
     }
 

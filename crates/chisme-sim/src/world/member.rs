@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use chisme_proto::{
-    Input, Instant, MemberView, Node, NodeName, NodeStatus, Output, Reach, Session, Usage,
+    Connectivity, Input, Instant, MemberView, Node, NodeName, NodeStatus, Output, Session, Usage,
 };
 
 use super::baseline::Baseline;
@@ -81,10 +81,10 @@ impl Member {
     }
 
     /// Returns how well the node reaches others. The baseline does not know.
-    pub(crate) fn reach(&self) -> Reach {
+    pub(crate) fn reach(&self) -> Connectivity {
         match self {
             Member::Chisme(node) => node.reach(),
-            _ => Reach::default(),
+            _ => Connectivity::default(),
         }
     }
 

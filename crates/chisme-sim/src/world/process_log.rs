@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use chisme_proto::{
-    Answering, ContactReport, Event, Instant, MemberKeys, NodeName, NodeStatus, PublishError,
+    ContactReport, Event, Instant, MemberKeys, NodeName, NodeStatus, PublishError, QuorumCount,
     Received, RecordError, RequestId, StopReason,
 };
 
@@ -21,7 +21,7 @@ pub struct ProcessLog {
     /// Answers to `ping`.
     pub ponged: Vec<(RequestId, Option<Duration>)>,
     /// How many members answer it, once somebody follows that.
-    pub(crate) contacts: Option<Answering>,
+    pub(crate) contacts: Option<QuorumCount>,
     /// Answers to changes of its tags and services.
     pub edited: Vec<(RequestId, Result<(), RecordError>)>,
     /// The messages that it has received, and those that it has missed.

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use chisme_proto::{
-    Answering, ClusterName, Command, Config, ConfigError, Cookie, DEFAULT_PORT, Detector,
-    Encryption, Identity, Input, IpNet, KERNEL_PORT, NameError, Node, NodeName, PORT_SPAN, Record,
+    ClusterName, Command, Config, ConfigError, Cookie, DEFAULT_PORT, Detector, Encryption,
+    Identity, Input, IpNet, KERNEL_PORT, NameError, Node, NodeName, PORT_SPAN, QuorumCount, Record,
     SeedCadence, Service, Session, Sibling, VersionRange, is_allowed,
 };
 use tokio::sync::{Semaphore, broadcast, mpsc, oneshot, watch};
@@ -398,7 +398,7 @@ impl Builder {
         let (snapshots, snapshot_receiver) = watch::channel(Published::of(&node, &clock, 0));
         let (events, event_receiver) = broadcast::channel(EVENT_CAPACITY);
         let (stopped, stopped_receiver) = watch::channel(None);
-        let (contacts, contacts_receiver) = watch::channel(Answering::default());
+        let (contacts, contacts_receiver) = watch::channel(QuorumCount::default());
         let subscriptions = Arc::new(Subscriptions::default());
         let messages = Deliverer(Arc::clone(&subscriptions));
         let publisher = Publisher { snapshots, contacts, events, messages, stopped };

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chisme_proto::{
-    Answering, ClusterName, ContactReport, ContactResult, Instant, IpNet, MemberState, NameError,
-    NodeName, Reach, StopReason,
+    ClusterName, Connectivity, ContactReport, ContactResult, Instant, IpNet, MemberState,
+    NameError, NodeName, QuorumCount, StopReason,
 };
 use chisme_view::{Health, Member, Snapshot};
 use tokio::sync::{Semaphore, broadcast, mpsc, oneshot, watch};
@@ -38,7 +38,7 @@ pub struct Cluster {
 pub(crate) struct Channels {
     pub(crate) requests: mpsc::Sender<Request>,
     pub(crate) snapshots: watch::Receiver<Published>,
-    pub(crate) contacts: watch::Receiver<Answering>,
+    pub(crate) contacts: watch::Receiver<QuorumCount>,
     pub(crate) clock: Clock,
     pub(crate) events: broadcast::Receiver<Arc<Versioned>>,
     pub(crate) subscriptions: Arc<Subscriptions>,
@@ -207,7 +207,8 @@ impl Cluster {
     /// Returns how well this node is connected. It never waits.
     pub fn health(&self) -> Health {
         let published = self.channels.snapshots.borrow().clone();
-        let reach = Reach { last_heard: self.channels.clock.last_heard(), ..published.reach };
+        let reach =
+            Connectivity { last_heard: self.channels.clock.last_heard(), ..published.reach };
         Health::new(&published.snapshot, reach, self.channels.clock.now())
     }
 

@@ -1,6 +1,6 @@
 //! Tracks whether a majority of the cluster responds to this node: a hint for leader election.
 
-use chisme_proto::Answering;
+use chisme_proto::QuorumCount;
 use tokio::sync::watch;
 
 use crate::driver::Request;
@@ -11,7 +11,7 @@ use crate::{Cluster, Stopped};
 #[derive(Clone, Debug)]
 pub struct Majority {
     of: usize,
-    contacts: watch::Receiver<Answering>,
+    contacts: watch::Receiver<QuorumCount>,
     clock: Clock,
 }
 
@@ -48,7 +48,7 @@ impl Cluster {
     ///
     /// From the first call on, the node asks each member twice a second whether it answers. At most 256 members count.
     pub async fn majority_of(&self, n: usize) -> Result<Majority, Stopped> {
-        self.request(Request::FollowContacts).await?;
+        self.request(Request::TrackQuorum).await?;
         let channels = self.channels();
         Ok(Majority { of: n, contacts: channels.contacts.clone(), clock: channels.clock.clone() })
     }

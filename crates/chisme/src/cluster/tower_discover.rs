@@ -94,7 +94,7 @@ mod tests {
     use std::task::Waker;
 
     use chisme_proto::MemberState::{self, Alive, Suspect};
-    use chisme_proto::{Reach, Record, Service};
+    use chisme_proto::{Connectivity, Record, Service};
     use tokio::sync::watch;
 
     use super::*;
@@ -109,7 +109,7 @@ mod tests {
             member.record = Record::default().with_service(Service::new("billing", 80)).into();
         }
         let snapshot = Arc::new(Snapshot::new(Member::started("me@h", 1), members));
-        Published { version: 1, snapshot, reach: Reach::default() }
+        Published { version: 1, snapshot, reach: Connectivity::default() }
     }
 
     fn changes(endpoints: &mut Discovery<(), impl FnMut(&Instance) + Unpin>) -> Vec<String> {

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use chisme_proto::{
     Command, Contact, ContactReport, Cookie, Event as NodeEvent, Input, KeyId, MemberKeys, Node,
-    Output, PublishError, Question, RecordError, RequestId, Sibling, StopReason,
+    Output, ProbeId, PublishError, RecordError, RequestId, Sibling, StopReason,
 };
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
@@ -285,9 +285,11 @@ impl Driver {
     fn drain_outputs(&mut self) {
         while let Some(output) = self.node.poll_output() {
             match output {
-                Output::Transmit { to, bytes, question } => self.transmit(to, bytes, question),
-                Output::AskAnew { to, bytes } => self.send_from_new_socket(to, &bytes),
-                Output::AskKernel { member, question } => self.probe_host(member, question),
+                Output::Transmit { to, bytes, probe } => self.transmit(to, bytes, probe),
+                Output::TransmitFromNewSocket { to, bytes } => {
+                    self.send_from_new_socket(to, &bytes)
+                }
+                Output::ProbeHost { member, probe } => self.probe_host(member, probe),
                 Output::OpenLifeline { lifeline, to, bytes } => {
                     self.lifelines.open(lifeline, self.sockets.source_for(to), to, bytes);
                 }
@@ -307,7 +309,7 @@ impl Driver {
                         let _ = answer.send(report);
                     }
                 }
-                Output::Contacts(answering) => {
+                Output::Quorum(answering) => {
                     self.publisher.contacts.send_replace(answering);
                 }
                 Output::Ponged { request, rtt } => {
@@ -356,19 +358,19 @@ impl Driver {
         self.start_saving();
     }
 
-    fn transmit(&mut self, to: SocketAddr, bytes: Vec<u8>, question: Option<Question>) {
+    fn transmit(&mut self, to: SocketAddr, bytes: Vec<u8>, probe: Option<ProbeId>) {
         if self.state.blocked.contains(&to) {
             self.state.dropped_blocked += 1;
             return;
         }
         #[cfg(feature = "metrics")]
         self.state.metrics.sent.count(&bytes);
-        if let Some(question) = question
+        if let Some(probe) = probe
             && self.state.awaiting_refusal.len() < MAX_PROBE_SOCKETS
             && let Ok(socket) = udp::send_connected(&bytes, self.sockets.source_for(to), to)
         {
             self.state.awaiting_refusal.spawn(async move {
-                udp::is_refused(&socket).await.then_some(Input::Refused(question))
+                udp::is_refused(&socket).await.then_some(Input::Refused(probe))
             });
             return;
         }
@@ -391,14 +393,14 @@ impl Driver {
         });
     }
 
-    fn probe_host(&mut self, member: SocketAddr, question: Question) {
+    fn probe_host(&mut self, member: SocketAddr, probe: ProbeId) {
         // A blocked member must look like a dead host.
         if self.state.blocked.contains(&member) || self.state.host_probes.len() >= MAX_HOST_PROBES {
             return;
         }
         let from = self.sockets.source_for(member);
         self.state.host_probes.spawn(async move {
-            icmp::host_responds(from, member).await.then_some(Input::KernelAnswered(question))
+            icmp::host_responds(from, member).await.then_some(Input::HostAnswered(probe))
         });
     }
 

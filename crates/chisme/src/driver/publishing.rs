@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chisme_proto::{Answering, Event as NodeEvent, StopReason};
+use chisme_proto::{Event as NodeEvent, QuorumCount, StopReason};
 use chisme_view::Snapshot;
 use tokio::sync::{broadcast, watch};
 
@@ -15,7 +15,7 @@ use crate::view::subscriptions::Deliverer;
 #[derive(Debug)]
 pub(crate) struct Publisher {
     pub(crate) snapshots: watch::Sender<Published>,
-    pub(crate) contacts: watch::Sender<Answering>,
+    pub(crate) contacts: watch::Sender<QuorumCount>,
     pub(crate) events: broadcast::Sender<Arc<Versioned>>,
     pub(crate) messages: Deliverer,
     pub(crate) stopped: watch::Sender<Option<StopReason>>,

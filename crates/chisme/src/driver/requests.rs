@@ -41,7 +41,7 @@ pub(crate) enum Request {
         answer: oneshot::Sender<Result<(), PublishError>>,
     },
     Leave,
-    FollowContacts,
+    TrackQuorum,
     SetKeys(Box<KeyRing>),
     Encrypt(Encryption),
     ChangeKeys {
@@ -86,7 +86,7 @@ impl Driver {
             }
             Request::Forget(name) => Command::Forget(name),
             Request::Leave => Command::Leave,
-            Request::FollowContacts => Command::FollowContacts,
+            Request::TrackQuorum => Command::TrackQuorum,
             Request::SetKeys(keys) => {
                 if self.save_cookie.is_some() {
                     // The caller took this cookie from where the next start finds it, so it counts as saved.

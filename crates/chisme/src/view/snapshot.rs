@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chisme_proto::{Event as NodeEvent, Node, NodeName, Reach};
+use chisme_proto::{Connectivity, Event as NodeEvent, Node, NodeName};
 use chisme_view::Snapshot;
 
 use super::clock::Clock;
@@ -13,7 +13,7 @@ use super::clock::Clock;
 pub(crate) struct Published {
     pub(crate) version: u64,
     pub(crate) snapshot: Arc<Snapshot>,
-    pub(crate) reach: Reach,
+    pub(crate) reach: Connectivity,
 }
 
 impl Published {

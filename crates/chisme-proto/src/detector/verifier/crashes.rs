@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{Verification, Verifier};
 use crate::context::{Action, Context};
 use crate::types::{Evidence, Id, Incarnation, Index, Status};
-use crate::{Instant, Question};
+use crate::{Instant, ProbeId};
 
 /// A relay answers within so many round trips.
 const RELAYED_ROUND_TRIPS: u32 = 3;
@@ -30,10 +30,10 @@ pub(super) struct RefusedPings {
 
 impl Verifier {
     /// The host of a member has refused a Ping, because no process listens there.
-    pub(crate) fn ping_refused(&mut self, question: Question, cx: &mut Context<'_>) {
+    pub(crate) fn ping_refused(&mut self, probe: ProbeId, cx: &mut Context<'_>) {
         cx.counters.pings_refused += 1;
-        let Some(verification) = self.verifications.get_mut(&question.index) else { return };
-        if verification.number != question.number || !verification.is_active() {
+        let Some(verification) = self.verifications.get_mut(&probe.index) else { return };
+        if verification.number != probe.number || !verification.is_active() {
             return;
         }
         if verification.refused.count == 0 {
@@ -41,9 +41,9 @@ impl Verifier {
             verification.probe_indirectly(&self.relays, cx);
         }
         verification.refused.count = verification.refused.count.saturating_add(1);
-        let has_crashed = self.has_crashed(question.index, cx);
+        let has_crashed = self.has_crashed(probe.index, cx);
         let pause = if has_crashed { Duration::ZERO } else { self.answer_time() };
-        self.wake_by(question.index, cx.now + pause);
+        self.wake_by(probe.index, cx.now + pause);
         self.set_timer(cx);
     }
 

@@ -15,7 +15,7 @@ use super::{Verification, Verifier};
 use crate::context::Context;
 use crate::membership::Entry;
 use crate::types::{Id, ProbeNumber};
-use crate::{Instant, Output, Question, Usage};
+use crate::{Instant, Output, ProbeId, Usage};
 
 /// The pause between two probes to one kernel. Linux answers six at once, and then one a second to each host that probes. The
 /// agents of one host share that.
@@ -115,8 +115,8 @@ impl Kernels {
         }
         kernel.probed_at = cx.now;
         kernel.tries = kernel.tries.saturating_add(1);
-        let question = Question { index: member.index, number: reason as ProbeNumber };
-        cx.output(Output::AskKernel { member: address, question });
+        let probe = ProbeId { index: member.index, number: reason as ProbeNumber };
+        cx.output(Output::ProbeHost { member: address, probe });
     }
 
     fn learn(&mut self, host: IpAddr) {
@@ -150,14 +150,13 @@ impl Verifier {
     }
 
     /// The kernel of a member's host has answered. Returns the suspects there, which are busy.
-    pub(crate) fn kernel_answered(&mut self, question: Question, cx: &Context<'_>) -> Vec<Id> {
-        let Some(member) = cx.members.at(question.index).map(Entry::id) else { return Vec::new() };
+    pub(crate) fn kernel_answered(&mut self, probe: ProbeId, cx: &Context<'_>) -> Vec<Id> {
+        let Some(member) = cx.members.at(probe.index).map(Entry::id) else { return Vec::new() };
         let Some(address) = address_of_kernel(&member, cx) else { return Vec::new() };
         let host = address.ip();
         let suspicion = self.verification(&member).and_then(|verification| verification.suspicion);
         // The process may have become a suspect since the probe.
-        if suspicion.is_none() || question.number == HostProbeReason::ProcessAnswers as ProbeNumber
-        {
+        if suspicion.is_none() || probe.number == HostProbeReason::ProcessAnswers as ProbeNumber {
             self.kernels.learn(host);
         }
         let mut busy = Vec::new();

@@ -9,7 +9,7 @@ use crate::context::{Action, Context};
 use crate::membership::Entry;
 use crate::types::{Id, Incarnation, ProbeNumber};
 use crate::wire::{Body, Introduction, Message, PacketWriter};
-use crate::{Detector as Settings, Endpoints, Instant, Question};
+use crate::{Detector as Settings, Endpoints, Instant, ProbeId};
 
 /// Every fourth Ping also goes through relays, and every second one to a suspect.
 const PINGS_PER_INDIRECT_PROBE: u32 = 4;
@@ -225,14 +225,14 @@ impl Verification {
             // The Echos that search the path probe the same. An accusation waits for the path.
             return cx.act(Action::FindPath(self.id));
         }
-        let mut question = None;
+        let mut probe = None;
         // Only at an address that the member names does a refusal tell something of the member: a NAT refuses what does not
         // belong to a flow.
         if entry.named_path().is_some() {
-            question = Some(Question { index: self.id.index, number: self.number });
+            probe = Some(ProbeId { index: self.id.index, number: self.number });
         }
         let body = self.body_of(Message::Ping(self.number), cx);
-        cx.act(Action::SendTo { to: self.id, body, question });
+        cx.act(Action::SendTo { to: self.id, body, probe });
     }
 
     /// Returns a probe to the member or to a relay. It tells the member if it is suspected.

@@ -218,7 +218,7 @@ impl Baseline {
     fn carry_out(&mut self, mut effects: Effects, now: Instant) {
         while let Some((to, packet)) = effects.to_send() {
             let bytes = [&[FIRST_BYTE], &packet[..]].concat();
-            self.outputs.push_back(Output::Transmit { to: to.addr.into(), bytes, question: None });
+            self.outputs.push_back(Output::Transmit { to: to.addr.into(), bytes, probe: None });
         }
         while let Some((after, timer)) = effects.to_schedule() {
             self.schedule(now + after, Due::Foca(timer));
