@@ -19,22 +19,28 @@ use crate::RoundTrips;
 
 /// A member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "utoipa", derive(utoipa::ToSchema))]
 pub struct Member {
     /// `name@host`.
     pub name: String,
     /// `alive`, `suspect`, `down` or `left`.
+    #[cfg_attr(feature = "utoipa", schema(schema_with = schema::member_state))]
     pub state: String,
     /// Whether it is suspected, but the kernel of its host answers: its process is frozen.
     #[serde(default)]
+    #[cfg_attr(feature = "utoipa", schema(required))]
     pub busy: bool,
     /// Whether it is shown as left because a user has removed it. Written only if true.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub forgotten: bool,
     /// The addresses that it advertises, IPv4 first.
+    #[cfg_attr(feature = "utoipa", schema(value_type = Vec<String>))]
     pub addrs: Vec<SocketAddr>,
     /// `ipv4`, `ipv6`, `dual` or `none`.
+    #[cfg_attr(feature = "utoipa", schema(schema_with = schema::family))]
     pub family: String,
     /// When it came up, went down or left: RFC 3339, UTC.
+    #[cfg_attr(feature = "utoipa", schema(format = DateTime))]
     pub since: String,
     /// Its session, in hexadecimal digits.
     pub session: String,
@@ -42,42 +48,52 @@ pub struct Member {
     pub local: bool,
     /// The smoothed round-trip time to it in microseconds, if known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "utoipa", schema(nullable = false))]
     pub rtt_us: Option<u64>,
     /// Its tags. Empty if it is not up.
     #[serde(default)]
+    #[cfg_attr(feature = "utoipa", schema(required))]
     pub tags: BTreeMap<String, String>,
     /// Its services, sorted by name.
     #[serde(default)]
+    #[cfg_attr(feature = "utoipa", schema(required))]
     pub services: Vec<Service>,
 }
 
 /// A service as its member registered it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "utoipa", derive(utoipa::ToSchema))]
 pub struct Service {
     /// Its name.
     pub name: String,
     /// Its version. Free text, may be empty.
     #[serde(default)]
+    #[cfg_attr(feature = "utoipa", schema(required))]
     pub version: String,
     /// Its port. 0 if it has none.
     #[serde(default)]
+    #[cfg_attr(feature = "utoipa", schema(required))]
     pub port: u16,
     /// `starting`, `running`, `draining`, `paused` or `failing`.
+    #[cfg_attr(feature = "utoipa", schema(schema_with = schema::service_status))]
     pub status: String,
     /// Its weight in weighted selection.
     pub weight: u16,
-    /// Its metadata: free text by key.
+    /// Its metadata: free text by key. If a health check of an agent fails, `check` has the reason.
     #[serde(default)]
+    #[cfg_attr(feature = "utoipa", schema(required))]
     pub metadata: BTreeMap<String, String>,
 }
 
 /// A service on one member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "utoipa", derive(utoipa::ToSchema))]
 pub struct Instance {
     /// The member, `name@host`.
     pub node: String,
     /// The addresses of the service: those of the member, with the port of the service. Empty if it
     /// has no port.
+    #[cfg_attr(feature = "utoipa", schema(value_type = Vec<String>))]
     pub addrs: Vec<SocketAddr>,
     /// Whether it is on the node that was asked.
     pub local: bool,
@@ -272,6 +288,32 @@ pub(crate) mod millis {
         deserializer: D,
     ) -> Result<Option<Duration>, D::Error> {
         Ok(Option::<u64>::deserialize(deserializer)?.map(Duration::from_millis))
+    }
+}
+
+/// The OpenAPI schemas of text fields with a fixed set of values.
+#[cfg(feature = "utoipa")]
+mod schema {
+    use utoipa::openapi::{ObjectBuilder, Type};
+
+    pub(super) fn member_state() -> ObjectBuilder {
+        one_of(&["alive", "suspect", "down", "left"], "Alive and suspected members count as up.")
+    }
+
+    pub(super) fn family() -> ObjectBuilder {
+        one_of(&["ipv4", "ipv6", "dual", "none"], "The address families that it advertises.")
+    }
+
+    pub(super) fn service_status() -> ObjectBuilder {
+        one_of(
+            &["starting", "running", "draining", "paused", "failing"],
+            "Only running services get work.",
+        )
+    }
+
+    fn one_of(values: &[&str], description: &str) -> ObjectBuilder {
+        let text = ObjectBuilder::new().schema_type(Type::String);
+        text.enum_values(Some(values.iter().copied())).description(Some(description))
     }
 }
 

@@ -10,9 +10,11 @@ use crate::Snapshot;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
+#[cfg_attr(feature = "utoipa", derive(utoipa::ToSchema))]
 pub struct Health {
-    /// The time since the last datagram of another node. None if there was none.
+    /// The time since the last datagram of another node, if there was one. JSON has it in milliseconds.
     #[cfg_attr(feature = "serde", serde(rename = "last_heard_ms", with = "crate::form::millis"))]
+    #[cfg_attr(feature = "utoipa", schema(value_type = Option<u64>, required))]
     pub last_heard: Option<Duration>,
     /// How many members are up and not suspected, including this node.
     pub alive: usize,

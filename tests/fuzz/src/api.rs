@@ -129,6 +129,10 @@ impl Api {
         if let Some(choices) = schema["enum"].as_array() {
             return input.choose(choices).cloned();
         }
+        if let Some(variants) = schema["oneOf"].as_array() {
+            let variant = input.choose(variants)?;
+            return self.value(variant, input);
+        }
         let kind = match &schema["type"] {
             Value::Array(kinds) => input.choose(kinds)?,
             kind => kind,

@@ -4,20 +4,25 @@ use serde::{Deserialize, Serialize};
 
 /// An event: a line of `agent --events json` and `chisme events --json`, and the data of a server-sent event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(as = Event))]
 pub(crate) struct EventLine {
     /// The Unix time in nanoseconds.
     pub(crate) t: u64,
     /// The name of the agent's node.
     pub(crate) node: String,
-    /// What has happened.
+    /// `snapshot`, `ready`, `up`, `suspect`, `busy`, `recovered`, `down`, `left`, `updated`, `cut_off`, `reconnected`,
+    /// `name_conflict`, `refused`, `unreached`, `rejected`, `lagged` or `stopped`. Later versions may add others.
+    #[cfg_attr(test, schema(value_type = String))]
     pub(crate) event: EventKind,
-    /// The member that it is about. None if it is about something else.
+    /// The member that it is about, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schema(nullable = false))]
     pub(crate) peer: Option<String>,
     /// The number of members that are up after the event, including the agent.
     pub(crate) n: usize,
     /// The addresses of the member, or an explanation for the operator.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schema(nullable = false))]
     pub(crate) detail: Option<String>,
 }
 
@@ -64,6 +69,7 @@ impl std::fmt::Display for EventKind {
 
 /// The query of `GET /v1/events`.
 #[derive(Clone, Debug, Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub(crate) struct EventsStart {
     /// Start with up to so many past events, and not with the present view.
     pub(crate) past: Option<usize>,

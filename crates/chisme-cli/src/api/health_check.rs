@@ -33,24 +33,31 @@ pub(crate) enum Check {
     Command(String),
 }
 
-/// A check and its rhythm.
+/// A health check, with its interval and thresholds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(as = Check))]
 pub(crate) struct CheckPlan {
-    /// `http://...`, `tcp://HOST:PORT`, `grpc://HOST:PORT[/SERVICE]` or `exec:COMMAND`.
+    /// `http://HOST:PORT/PATH`, `tcp://HOST:PORT`, `grpc://HOST:PORT[/SERVICE]`, or `exec:COMMAND`. The API accepts `exec:`
+    /// on the Unix socket only.
+    #[cfg_attr(test, schema(value_type = String))]
     pub(crate) target: Check,
     /// The longest time from a successful check to the end of the next one. So a failure is noticed within it, even if
     /// the service hangs.
     #[serde(default = "two_seconds", with = "crate::api::duration")]
+    #[cfg_attr(test, schema(value_type = String, default = "2s"))]
     pub(crate) interval: Duration,
     /// A check that takes longer has failed. At most half the interval is used.
     #[serde(default = "one_second", with = "crate::api::duration")]
+    #[cfg_attr(test, schema(value_type = String, default = "1s"))]
     pub(crate) timeout: Duration,
     /// How many checks in a row must succeed until the service runs.
     #[serde(default = "one_check")]
+    #[cfg_attr(test, schema(value_type = u16, minimum = 1, default = 1))]
     pub(crate) rise: NonZeroU16,
     /// How many checks in a row must fail until the service is taken out.
     #[serde(default = "one_check")]
+    #[cfg_attr(test, schema(value_type = u16, minimum = 1, default = 1))]
     pub(crate) fall: NonZeroU16,
 }
 

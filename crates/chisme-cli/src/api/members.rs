@@ -8,13 +8,15 @@ use serde::{Deserialize, Serialize};
 /// A peer to connect to.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct ConnectRequest {
-    /// The peer, in the format of a seed.
+    /// The peer, in the format of a seed: an address, a DNS name, an SRV name or `name@host`.
     pub(crate) peer: String,
 }
 
 /// The result of a connect.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(as = Connected))]
 pub(crate) struct ConnectAnswer {
     /// Whether a peer was joined or already was a member.
     pub(crate) connected: bool,
@@ -22,15 +24,18 @@ pub(crate) struct ConnectAnswer {
     pub(crate) contacts: Vec<ContactRow>,
     /// Why there was no address to try.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schema(nullable = false))]
     pub(crate) error: Option<String>,
 }
 
 /// The result for one address.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(as = Contact))]
 pub(crate) struct ContactRow {
     /// The address.
+    #[cfg_attr(test, schema(value_type = String))]
     pub(crate) addr: SocketAddr,
-    /// `joined`, `already_known`, `ourselves`, `somebody_else`, `refused` or `no_answer`.
+    /// `joined`, `already_known`, `ourselves`, `somebody_else`, `refused`, `no_answer` or `not_allowed`.
     pub(crate) result: String,
     /// The result as text for the user.
     pub(crate) detail: String,
@@ -39,6 +44,7 @@ pub(crate) struct ContactRow {
 /// A member to ping.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct PingRequest {
     /// `name@host`.
     pub(crate) name: String,
@@ -47,6 +53,7 @@ pub(crate) struct PingRequest {
 /// A member that is down and will not return.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct ForgetRequest {
     /// `name@host`.
     pub(crate) name: String,
@@ -54,20 +61,25 @@ pub(crate) struct ForgetRequest {
 
 /// The round-trip time, or the reason why there is none.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(as = RoundTrip))]
 pub(crate) struct PingAnswer {
     /// The round-trip time in nanoseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schema(nullable = false))]
     pub(crate) rtt_ns: Option<u64>,
     /// Why the ping failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schema(nullable = false))]
     pub(crate) error: Option<String>,
 }
 
 /// Addresses to block. Replaces the previous list.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct BlockRequest {
     /// The addresses. An empty list ends the block.
+    #[cfg_attr(test, schema(value_type = Vec<String>))]
     pub(crate) addrs: Vec<SocketAddr>,
 }
 

@@ -4,21 +4,26 @@ use serde::{Deserialize, Serialize};
 
 /// A message, or the news that some are missing: a line of `chisme subscribe --json`, and the data of a server-sent event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(as = Message))]
 pub(crate) struct MessageLine {
     pub(crate) event: MessageEvent,
-    /// The member that has sent the message, or whose messages are missing. None if it may be any member.
+    /// The member that has sent the message, or whose messages are missing. Absent if they may be of any member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schema(nullable = false))]
     pub(crate) from: Option<String>,
-    /// None if messages are missing. They may be of any topic.
+    /// Absent if messages are missing, because they may be of any topic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schema(nullable = false))]
     pub(crate) topic: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schema(nullable = false))]
     pub(crate) data: Option<String>,
 }
 
-/// What a [`MessageLine`] reports.
+/// `message`, or `missed` if messages are missing at this point.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) enum MessageEvent {
     Message,
     Missed,
@@ -37,9 +42,11 @@ impl MessageEvent {
 /// A message to publish: the body of `POST /v1/messages/{topic}`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct PublishRequest {
+    /// The content, up to 16 KiB with the topic.
     pub(crate) data: String,
-    /// Whether later subscribers and newcomers get it first.
+    /// Whether it replaces the latest message of the topic, which later subscribers and newcomers get first.
     #[serde(default)]
     pub(crate) latest: bool,
 }

@@ -12,17 +12,21 @@ use super::health_check::CheckPlan;
 /// A service to register: the body of `PUT /v1/services/{name}`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct Offer {
     /// Its port.
+    #[cfg_attr(test, schema(maximum = 65535))]
     pub(crate) port: u16,
     /// Its version. Free text.
     #[serde(default)]
     pub(crate) version: String,
     /// `starting`, `running`, `draining` or `paused`.
     #[serde(default = "running", with = "as_text")]
+    #[cfg_attr(test, schema(value_type = String))]
     pub(crate) status: ServiceStatus,
     /// Its weight in weighted selection.
     #[serde(default = "one")]
+    #[cfg_attr(test, schema(maximum = 65535))]
     pub(crate) weight: u16,
     /// Free text by key.
     #[serde(default)]
@@ -33,9 +37,12 @@ pub(crate) struct Offer {
         with = "crate::api::duration::optional",
         skip_serializing_if = "Option::is_none"
     )]
+    /// A time such as 10s. If it passes without another such request, the agent deregisters the service.
+    #[cfg_attr(test, schema(value_type = Option<String>, nullable = false))]
     pub(crate) ttl: Option<Duration>,
     /// How the agent finds out whether the service works.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schema(nullable = false))]
     pub(crate) check: Option<CheckPlan>,
 }
 
@@ -74,17 +81,21 @@ impl Offer {
 
 /// The query of changes of `/v1/services/{name}`.
 #[derive(Clone, Debug, Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub(crate) struct Owner {
-    /// Tells apart programs that keep the same service registered.
+    /// A random text that tells this program from others with a lease of the same service. While one of them keeps the
+    /// service, the others can neither drain nor deregister it. Requests without an owner always can.
     pub(crate) owner: Option<String>,
 }
 
 /// The body of `PATCH /v1/services/{name}`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct StatusChange {
     /// The new status.
     #[serde(with = "as_text")]
+    #[cfg_attr(test, schema(value_type = String))]
     pub(crate) status: ServiceStatus,
     /// Whether the service has its former status again when the agent has restarted.
     #[serde(default)]

@@ -12,6 +12,7 @@ use super::time::rfc3339;
 
 /// Whether the agent is ready: the answer of `/ready`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct Readiness {
     /// Whether it is ready.
     pub(crate) ready: bool,
@@ -21,6 +22,7 @@ pub(crate) struct Readiness {
 
 /// The status of the agent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(as = Status))]
 pub(crate) struct StatusReport {
     /// Its name.
     pub(crate) name: String,
@@ -28,15 +30,17 @@ pub(crate) struct StatusReport {
     pub(crate) cluster: String,
     /// Its process id.
     pub(crate) pid: u32,
-    /// Its session.
+    /// Its session, in hexadecimal digits.
     pub(crate) session: String,
     /// Its version.
     pub(crate) version: String,
     /// Seconds since its start.
     pub(crate) uptime_s: u64,
     /// The addresses that it is bound to.
+    #[cfg_attr(test, schema(value_type = Vec<String>))]
     pub(crate) bound: Vec<SocketAddr>,
     /// The addresses that it advertises.
+    #[cfg_attr(test, schema(value_type = Vec<String>))]
     pub(crate) advertised: Vec<SocketAddr>,
     /// The origin of its cookie, never the cookie itself.
     pub(crate) cookie: String,
@@ -63,6 +67,7 @@ pub(crate) struct StatusReport {
     pub(crate) rejections: BTreeMap<String, u64>,
     /// The present problems, as text for the operator.
     #[serde(default)]
+    #[cfg_attr(test, schema(required))]
     pub(crate) problems: Vec<String>,
     /// The notices for the operator, oldest first.
     pub(crate) notices: Vec<Notice>,
@@ -72,6 +77,7 @@ pub(crate) struct StatusReport {
 
 /// A key that opens datagrams.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(as = Key))]
 pub(crate) struct KeyRow {
     /// Its id: 8 hexadecimal digits.
     pub(crate) key: String,
@@ -82,33 +88,40 @@ pub(crate) struct KeyRow {
     /// Whether the agent also encrypts the datagrams that it seals with it.
     pub(crate) encrypts: bool,
     /// When it last opened a datagram: RFC 3339, UTC.
+    #[cfg_attr(test, schema(required))]
     pub(crate) last_used: Option<String>,
 }
 
 /// The status of a seed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(as = Seed))]
 pub(crate) struct SeedRow {
     /// The seed as the user wrote it.
     pub(crate) source: String,
-    /// `not_asked`, `found`, `no_such_name`, `no_data`, `server_failure`, `timeout`, `failed` or
-    /// `unknown`.
+    /// `not_asked`, `found`, `no_such_name`, `no_data`, `server_failure`, `timeout`, `not_allowed`, `failed` or `unknown`.
     pub(crate) last: String,
     /// The result as text for the user.
     pub(crate) detail: String,
     /// When the last look-up ended: RFC 3339, UTC.
+    #[cfg_attr(test, schema(required))]
     pub(crate) at: Option<String>,
     /// The addresses in use, from the last successful look-up.
+    #[cfg_attr(test, schema(value_type = Vec<String>))]
     pub(crate) contacts: Vec<SocketAddr>,
     /// When another node last answered at one of these addresses: RFC 3339, UTC.
+    #[cfg_attr(test, schema(required))]
     pub(crate) answered: Option<String>,
 }
 
 /// A notice for the operator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct Notice {
     /// When it last happened: RFC 3339, UTC.
+    #[cfg_attr(test, schema(format = DateTime))]
     pub(crate) at: String,
     /// Its event: `refused`, `name_conflict`, `unreached`, `rejected`, `cut_off` or `reconnected`.
+    #[cfg_attr(test, schema(value_type = String))]
     pub(crate) kind: EventKind,
     /// The text for the operator.
     pub(crate) text: String,

@@ -2,6 +2,7 @@
 //!
 //! A request passes `server`, `access`, `request_limits` and `schedule`. Then `router` hands it to `handlers`, `consul` or
 //! `prometheus_sd`. `json_list` streams long responses, and `response_memory` estimates what they hold.
+//! `openapi` generates `openapi.json`, the description for users.
 
 pub(crate) mod access;
 mod consul;
@@ -10,6 +11,8 @@ mod handler_state;
 mod handlers;
 mod json_body;
 mod json_list;
+#[cfg(test)]
+mod openapi;
 mod prometheus_sd;
 mod request_limits;
 mod response_memory;

@@ -18,17 +18,31 @@ const LABEL_PREFIX: &str = "__meta_chisme_";
 
 /// An instance of a service, with its labels.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct TargetGroup {
+    /// The address of the service.
+    #[cfg_attr(test, schema(value_type = Vec<String>))]
     targets: [SocketAddr; 1],
+    /// `__meta_chisme_` and `service`, `node`, `status` or `version`, `tag_KEY` for each tag of the member, and
+    /// `metadata_KEY` for the metadata of the service.
     labels: BTreeMap<String, String>,
 }
 
-/// Answers with the instances of all services.
+/// The instances of all services on members that are up, in any status, for `http_sd_configs` of Prometheus.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/v1/prometheus",
+    responses((status = 200, description = "The targets", body = Vec<TargetGroup>)),
+))]
 pub(super) async fn targets(State(shared): State<HandlerState>) -> Response {
     answer(&shared, None)
 }
 
-/// Answers with the instances of one service.
+/// The instances of one service, in any status, for `http_sd_configs` of Prometheus.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/v1/prometheus/{name}",
+    params(("name" = String, Path, description = "The name of the service. It may contain slashes.")),
+    responses((status = 200, description = "The targets", body = Vec<TargetGroup>)),
+))]
 pub(super) async fn targets_of_service(
     State(shared): State<HandlerState>,
     Path(name): Path<String>,

@@ -87,20 +87,11 @@ fn routes() -> Vec<(&'static str, MethodRouter<HandlerState>)> {
     ]
 }
 
-async fn description() -> Response {
+/// This OpenAPI description.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/openapi.json",
+    responses((status = 200, description = "The OpenAPI document", body = Object)),
+))]
+pub(super) async fn description() -> Response {
     ([(header::CONTENT_TYPE, "application/json")], OPENAPI).into_response()
-}
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeSet;
-
-    use super::*;
-
-    #[test]
-    fn every_path_is_described() {
-        let description: serde_json::Value = serde_json::from_str(OPENAPI).expect("JSON");
-        let described = description["paths"].as_object().expect("paths").keys().cloned();
-        assert_eq!(BTreeSet::from_iter(paths()), described.collect());
-    }
 }

@@ -6,25 +6,34 @@ use axum::Json;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use chisme::Snapshot;
-use serde_json::{Value, json};
 
 use super::blocking_query::{index_of, wait_for_change};
 use super::parameters::ConsulQuery;
-use super::rows::{CatalogRow, CheckRow, HealthRow, Row};
+use super::rows::{AgentConfig, AgentSelf, CatalogRow, CheckRow, HealthRow, Row};
 use super::tags::tags;
 use crate::http::handler_state::HandlerState;
 use crate::http::json_list::list;
+#[cfg(test)]
+use crate::http::openapi::responses::BadQuery;
 use crate::http::service_entries::keys;
 
-/// Answers with the name of the cluster, which Prometheus asks for first.
-pub(crate) async fn agent(State(shared): State<HandlerState>) -> Json<Value> {
-    let agent = &shared.agent;
-    Json(json!({
-        "Config": { "Datacenter": agent.cluster_name, "NodeName": agent.cluster.name().as_str() }
-    }))
+/// As in Consul: the name of the cluster, as a datacenter.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/v1/agent/self",
+    responses((status = 200, description = "The agent", body = AgentSelf)),
+))]
+pub(crate) async fn agent(State(shared): State<HandlerState>) -> Json<AgentSelf> {
+    let datacenter = shared.agent.cluster_name.clone();
+    let node_name = shared.agent.cluster.name().to_string();
+    Json(AgentSelf { config: AgentConfig { datacenter, node_name } })
 }
 
-/// Answers with the names of all services, and the tags that their instances have.
+/// As in Consul: the names of all services, with the tags of their instances.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/v1/catalog/services",
+    params(ConsulQuery),
+    responses((status = 200, description = "The tags by service", body = BTreeMap<String, Vec<String>>), BadQuery),
+))]
 pub(crate) async fn service_names(
     State(shared): State<HandlerState>,
     query: ConsulQuery,
@@ -36,6 +45,12 @@ pub(crate) async fn service_names(
     with_index(index, Json(tags_by_service(&snapshot, &query)))
 }
 
+/// As in Consul: the instances of a service in any status, those on suspected members last.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/v1/catalog/service/{name}",
+    params(("name" = String, Path, description = "The name of the service. It may contain slashes."), ConsulQuery),
+    responses((status = 200, description = "The instances", body = Vec<CatalogRow>), BadQuery),
+))]
 pub(crate) async fn service_instances(
     State(shared): State<HandlerState>,
     Path(name): Path<String>,
@@ -44,6 +59,14 @@ pub(crate) async fn service_instances(
     rows::<CatalogRow>(&shared, Some(&name), query).await
 }
 
+/// As in Consul: the instances of a service with their checks.
+///
+/// Running instances pass, all others are critical.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/v1/health/service/{name}",
+    params(("name" = String, Path, description = "The name of the service. It may contain slashes."), ConsulQuery),
+    responses((status = 200, description = "The instances", body = Vec<HealthRow>), BadQuery),
+))]
 pub(crate) async fn service_health(
     State(shared): State<HandlerState>,
     Path(name): Path<String>,
@@ -52,6 +75,12 @@ pub(crate) async fn service_health(
     rows::<HealthRow>(&shared, Some(&name), query).await
 }
 
+/// As in Consul: the checks of all services.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/v1/health/state/any",
+    params(ConsulQuery),
+    responses((status = 200, description = "The checks", body = Vec<CheckRow>), BadQuery),
+))]
 pub(crate) async fn checks(State(shared): State<HandlerState>, query: ConsulQuery) -> Response {
     rows::<CheckRow>(&shared, None, query).await
 }

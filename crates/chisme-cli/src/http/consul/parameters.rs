@@ -23,16 +23,22 @@ const MAX_FILTERS: usize = 32;
 
 /// What a client of Consul asks for, besides the path.
 #[derive(Debug, PartialEq, Eq)]
+#[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub(crate) struct ConsulQuery {
-    /// The index of the answer that the client has.
+    /// The `X-Consul-Index` of an earlier response. The agent responds when there is another one.
+    #[cfg_attr(test, param(rename = "index"))]
     pub(super) known: Option<u64>,
-    /// How long it waits for another answer.
+    /// How long to wait for another response, such as 10s; at most 20 s.
+    #[cfg_attr(test, param(value_type = Option<String>))]
     pub(super) wait: Duration,
-    /// The tags that a service must have, all of them.
+    /// Only instances with this tag, such as `proto=grpc`. May be repeated.
+    #[cfg_attr(test, param(rename = "tag", value_type = Option<String>))]
     tags: Vec<String>,
-    /// The tags that a member must have, by key.
+    /// Only instances on members with this tag, such as `zone:eu-1`. May be repeated.
+    #[cfg_attr(test, param(rename = "node-meta", value_type = Option<String>))]
     member_tags: Vec<(String, String)>,
-    /// Whether it wants only instances that run.
+    /// Only running instances.
+    #[cfg_attr(test, param(rename = "passing", value_type = Option<bool>))]
     only_passing: bool,
 }
 

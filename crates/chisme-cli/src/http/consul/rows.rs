@@ -16,9 +16,27 @@ use serde::Serialize;
 use super::tags::{metadata, tags};
 use crate::agent::registry::FAILURE_KEY;
 
+/// The response of `/v1/agent/self`.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "PascalCase")]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(as = ConsulAgent))]
+pub(crate) struct AgentSelf {
+    pub(super) config: AgentConfig,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "PascalCase")]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(as = ConsulConfig))]
+pub(super) struct AgentConfig {
+    /// The name of the cluster.
+    pub(super) datacenter: String,
+    pub(super) node_name: String,
+}
+
 /// A member.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(as = ConsulNode))]
 struct NodeRow {
     /// Traefik finds the checks of a service by the ids of its node and service.
     #[serde(rename = "ID")]
@@ -33,6 +51,7 @@ struct NodeRow {
 /// A service on a member.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(as = ConsulService))]
 struct ServiceRow {
     #[serde(rename = "ID")]
     id: String,
@@ -46,6 +65,7 @@ struct ServiceRow {
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(as = ConsulWeights))]
 struct Weights {
     passing: u16,
     warning: u16,
@@ -54,12 +74,15 @@ struct Weights {
 /// The status of a service: a row of `/v1/health/state/any`, where Traefik waits for changes.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(as = ConsulCheck))]
 pub(super) struct CheckRow {
     node: String,
     #[serde(rename = "CheckID")]
     check_id: String,
     name: &'static str,
+    #[cfg_attr(test, schema(schema_with = check_status))]
     status: &'static str,
+    /// The status of the service, or why its health check fails.
     output: String,
     #[serde(rename = "ServiceID")]
     service_id: String,
@@ -70,6 +93,7 @@ pub(super) struct CheckRow {
 /// A row of `/v1/health/service`.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(as = ConsulHealth))]
 pub(super) struct HealthRow {
     node: NodeRow,
     service: ServiceRow,
@@ -79,18 +103,25 @@ pub(super) struct HealthRow {
 /// A row of `/v1/catalog/service`.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(as = ConsulInstance))]
 pub(super) struct CatalogRow {
+    /// The member, `name@host`.
     #[serde(rename = "ID")]
     id: String,
+    /// The member, `name@host`.
     node: String,
     address: String,
+    /// The name of the cluster.
     datacenter: String,
     tagged_addresses: BTreeMap<&'static str, String>,
+    /// The tags of the member.
     node_meta: BTreeMap<String, String>,
     #[serde(rename = "ServiceID")]
     service_id: String,
     service_name: String,
+    /// The metadata, as `key=value`.
     service_tags: Vec<String>,
+    /// The metadata and the version.
     service_meta: BTreeMap<String, String>,
     service_address: String,
     service_port: u16,
@@ -192,4 +223,11 @@ impl Row for CatalogRow {
             service_weights: service.weights,
         }
     }
+}
+
+#[cfg(test)]
+fn check_status() -> utoipa::openapi::ObjectBuilder {
+    utoipa::openapi::ObjectBuilder::new()
+        .schema_type(utoipa::openapi::Type::String)
+        .enum_values(Some(["passing", "critical"]))
 }

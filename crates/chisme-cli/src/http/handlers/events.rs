@@ -14,6 +14,19 @@ use crate::http::handler_state::HandlerState;
 /// How often a connection that follows events is written to, so that both sides notice when it is gone.
 pub(super) const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 
+/// Server-sent events: the present view, and then each change.
+///
+/// A client that connects again with `Last-Event-ID` gets what it has missed.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/v1/events",
+    params(
+        ("Last-Event-ID" = Option<String>, Header, nullable = false, description = "The id of the last event that the client knows."),
+        EventsStart,
+    ),
+    responses(
+        (status = 200, description = "Each event has an id, a kind, and an Event as data", body = crate::api::events::EventLine, content_type = "text/event-stream"),
+    ),
+))]
 pub(crate) async fn events(
     State(shared): State<HandlerState>,
     Query(start): Query<EventsStart>,

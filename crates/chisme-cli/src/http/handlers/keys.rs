@@ -13,6 +13,8 @@ use crate::api::keys::{AddedKey, KeyStep, MemberKeysRow, NewKey};
 use crate::http::errors::{invalid, problem};
 use crate::http::handler_state::HandlerState;
 use crate::http::json_body::JsonBody;
+#[cfg(test)]
+use crate::http::openapi::responses::{Forbidden, Invalid, Malformed, Unavailable};
 
 /// The request for a new key. Its buffer is wiped, and no error quotes it, because it may contain a cookie.
 pub(crate) struct Secret(NewKey);
@@ -36,10 +38,26 @@ fn key_rows(members: Vec<MemberKeys>) -> Vec<MemberKeysRow> {
     members.into_iter().map(MemberKeysRow::from).collect()
 }
 
+/// The keys of all members.
+///
+/// Only on the Unix socket, like all requests about keys.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/v1/keys",
+    responses((status = 200, description = "The keys of all members", body = Vec<MemberKeysRow>), Forbidden, Unavailable),
+))]
 pub(crate) async fn keys(State(shared): State<HandlerState>) -> Response {
     keys_answer(shared.agent.cluster.keys_of_members().await.map(key_rows))
 }
 
+/// Make all members accept the key of a cookie.
+#[cfg_attr(test, utoipa::path(
+    post, path = "/v1/keys",
+    request_body = NewKey,
+    responses(
+        (status = 200, description = "The id of the key, and the keys of all members", body = AddedKey),
+        Malformed, Forbidden, Invalid, Unavailable,
+    ),
+))]
 pub(crate) async fn add_key(State(shared): State<HandlerState>, Secret(new): Secret) -> Response {
     let cookie = match &new.cookie {
         Some(text) => match Cookie::new(&text.0) {
@@ -61,6 +79,16 @@ pub(crate) async fn add_key(State(shared): State<HandlerState>, Secret(new): Sec
     )
 }
 
+/// Make all members use this key.
+#[cfg_attr(test, utoipa::path(
+    put, path = "/v1/keys/{key}",
+    params(("key" = String, Path, description = "The id of a key, as in the status.")),
+    request_body = KeyStep,
+    responses(
+        (status = 200, description = "The keys of all members", body = Vec<MemberKeysRow>),
+        Malformed, Forbidden, Invalid, Unavailable,
+    ),
+))]
 pub(crate) async fn use_key(
     State(shared): State<HandlerState>,
     Path(key): Path<String>,
@@ -79,6 +107,15 @@ pub(crate) async fn use_key(
     keys_answer(members.map(key_rows))
 }
 
+/// Make all members reject datagrams sealed with this key from now on.
+#[cfg_attr(test, utoipa::path(
+    delete, path = "/v1/keys/{key}",
+    params(("key" = String, Path, description = "The id of a key, as in the status.")),
+    responses(
+        (status = 200, description = "The keys of all members", body = Vec<MemberKeysRow>),
+        Forbidden, Invalid, Unavailable,
+    ),
+))]
 pub(crate) async fn revoke_key(
     State(shared): State<HandlerState>,
     Path(key): Path<String>,

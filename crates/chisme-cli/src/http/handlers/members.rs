@@ -13,7 +13,14 @@ use crate::http::errors::{invalid, or_stopped};
 use crate::http::handler_state::HandlerState;
 use crate::http::json_body::JsonBody;
 use crate::http::json_list::list;
+#[cfg(test)]
+use crate::http::openapi::responses::{Done, Forbidden, Invalid, Malformed, Unavailable};
 
+/// All members, those that are down or have left included.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/v1/members",
+    responses((status = 200, description = "The members", body = Vec<chisme::form::Member>)),
+))]
 pub(crate) async fn members(State(shared): State<HandlerState>) -> Response {
     let snapshot = shared.agent.cluster.snapshot();
     let keys = (0..snapshot.live() + snapshot.departed().len()).collect();
@@ -22,6 +29,11 @@ pub(crate) async fn members(State(shared): State<HandlerState>) -> Response {
     })
 }
 
+/// The names of the other nodes that are up.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/v1/nodes",
+    responses((status = 200, description = "The names", body = Vec<String>)),
+))]
 pub(crate) async fn nodes(State(shared): State<HandlerState>) -> Response {
     let snapshot = shared.agent.cluster.snapshot();
     let keys = (0..snapshot.live()).collect();
@@ -31,6 +43,12 @@ pub(crate) async fn nodes(State(shared): State<HandlerState>) -> Response {
     })
 }
 
+/// Connect to a peer now.
+#[cfg_attr(test, utoipa::path(
+    post, path = "/v1/connect",
+    request_body = ConnectRequest,
+    responses((status = 200, description = "The result", body = ConnectAnswer), Malformed, Forbidden, Invalid),
+))]
 pub(crate) async fn connect(
     State(shared): State<HandlerState>,
     JsonBody(request): JsonBody<ConnectRequest>,
@@ -53,6 +71,12 @@ pub(crate) async fn connect(
     Json(answer).into_response()
 }
 
+/// Measure the round trip to a member.
+#[cfg_attr(test, utoipa::path(
+    post, path = "/v1/ping",
+    request_body = PingRequest,
+    responses((status = 200, description = "The result", body = PingAnswer), Malformed, Forbidden, Invalid),
+))]
 pub(crate) async fn ping(
     State(shared): State<HandlerState>,
     JsonBody(request): JsonBody<PingRequest>,
@@ -76,6 +100,12 @@ pub(crate) async fn ping(
     Json(answer).into_response()
 }
 
+/// Tell all members that one which is down will not return.
+#[cfg_attr(test, utoipa::path(
+    post, path = "/v1/forget",
+    request_body = ForgetRequest,
+    responses(Done, Malformed, Forbidden, Invalid, Unavailable),
+))]
 pub(crate) async fn forget(
     State(shared): State<HandlerState>,
     JsonBody(request): JsonBody<ForgetRequest>,
@@ -93,16 +123,29 @@ pub(crate) async fn forget(
     }
 }
 
+/// Look the seeds up now.
+#[cfg_attr(
+    test,
+    utoipa::path(post, path = "/v1/refresh", responses(Done, Forbidden, Unavailable),)
+)]
 pub(crate) async fn refresh(State(shared): State<HandlerState>) -> Response {
     or_stopped(shared.agent.cluster.refresh_seeds().await)
 }
 
+/// Leave the cluster and stop the agent.
+#[cfg_attr(test, utoipa::path(post, path = "/v1/leave", responses(Done, Forbidden),))]
 pub(crate) async fn leave(State(shared): State<HandlerState>) -> Json<()> {
     tracing::info!("leaving: asked by a client");
     shared.agent.cluster.leave().await;
     Json(())
 }
 
+/// Inject a fault: drop all datagrams from and to these addresses.
+#[cfg_attr(test, utoipa::path(
+    post, path = "/v1/block",
+    request_body = BlockRequest,
+    responses(Done, Malformed, Forbidden, Unavailable),
+))]
 pub(crate) async fn block(
     State(shared): State<HandlerState>,
     JsonBody(request): JsonBody<BlockRequest>,

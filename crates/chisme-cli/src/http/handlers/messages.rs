@@ -17,7 +17,24 @@ use crate::api::messages::PublishRequest;
 use crate::http::errors::{invalid, or_stopped, problem};
 use crate::http::handler_state::HandlerState;
 use crate::http::json_body::JsonBody;
+#[cfg(test)]
+use crate::http::openapi::responses::{Done, Forbidden, Invalid, Malformed, Unavailable};
 
+/// Server-sent events: the latest message of the topic, if it has one, and then each message.
+///
+/// A client that connects again with `Last-Event-ID` gets what it has missed, or an event `missed`. Events with an id alone
+/// come at the start and in silence.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/v1/messages/{name}",
+    params(
+        ("name" = String, Path, description = "The topic. It may contain slashes."),
+        ("Last-Event-ID" = Option<String>, Header, nullable = false, description = "The id of the last event that the client knows."),
+    ),
+    responses(
+        (status = 200, description = "Each event has an id, a kind, and a Message as data", body = crate::api::messages::MessageLine, content_type = "text/event-stream"),
+        Invalid,
+    ),
+))]
 pub(crate) async fn messages(
     State(shared): State<HandlerState>,
     Path(topic): Path<String>,
@@ -43,6 +60,15 @@ pub(crate) async fn messages(
     Sse::new(stream).into_response()
 }
 
+/// Send a message to all members.
+///
+/// The answer comes when two of them have it.
+#[cfg_attr(test, utoipa::path(
+    post, path = "/v1/messages/{name}",
+    params(("name" = String, Path, description = "The topic. It may contain slashes.")),
+    request_body = PublishRequest,
+    responses(Done, Malformed, Forbidden, Invalid, Unavailable),
+))]
 pub(crate) async fn publish(
     State(shared): State<HandlerState>,
     Path(topic): Path<String>,

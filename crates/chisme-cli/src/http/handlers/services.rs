@@ -15,11 +15,20 @@ use crate::http::errors::{changed, invalid, problem};
 use crate::http::handler_state::HandlerState;
 use crate::http::json_body::JsonBody;
 use crate::http::json_list::{InstanceKey, list};
+#[cfg(test)]
+use crate::http::openapi::responses::{
+    Done, Forbidden, Held, Invalid, Malformed, NotFound, Unavailable,
+};
 use crate::process::panics::{self, Panicked};
 
 /// The maximum length of the owner of a lease in bytes. The agent saves each owner for its next start.
 const MAX_OWNER_BYTES: usize = 256;
 
+/// The services of all members, in any status.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/v1/services",
+    responses((status = 200, description = "The instances", body = Vec<chisme::form::Instance>)),
+))]
 pub(crate) async fn services(State(shared): State<HandlerState>) -> Response {
     let snapshot = shared.agent.cluster.snapshot();
     let mut keys = Vec::new();
@@ -29,6 +38,13 @@ pub(crate) async fn services(State(shared): State<HandlerState>) -> Response {
     list(&shared.agent.cluster, snapshot, keys, |snapshot, key| key.instance(snapshot))
 }
 
+/// The running instances of a service: that of this node first, then the others in random order, those on suspected members
+/// last.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/v1/instances/{name}",
+    params(("name" = String, Path, description = "The name of the service. It may contain slashes.")),
+    responses((status = 200, description = "The instances", body = Vec<chisme::form::Instance>)),
+))]
 pub(crate) async fn instances(
     State(shared): State<HandlerState>,
     Path(name): Path<String>,
@@ -42,6 +58,15 @@ pub(crate) async fn instances(
     list(&shared.agent.cluster, snapshot, keys, |snapshot, key| key.instance(snapshot))
 }
 
+/// Register a service at this node, or replace it.
+///
+/// The same request again renews the lease.
+#[cfg_attr(test, utoipa::path(
+    put, path = "/v1/services/{name}",
+    params(("name" = String, Path, description = "The name of the service. It may contain slashes."), Owner),
+    request_body = Offer,
+    responses(Done, Malformed, Forbidden, Held, Invalid, Unavailable),
+))]
 pub(crate) async fn register(
     State(shared): State<HandlerState>,
     Path(name): Path<String>,
@@ -77,6 +102,13 @@ fn service_changed(result: Result<(), ServiceError>) -> Response {
     }
 }
 
+/// Change the status of a service, for example to draining.
+#[cfg_attr(test, utoipa::path(
+    patch, path = "/v1/services/{name}",
+    params(("name" = String, Path, description = "The name of the service. It may contain slashes."), Owner),
+    request_body = StatusChange,
+    responses(Done, Malformed, Forbidden, NotFound, Held, Invalid, Unavailable),
+))]
 pub(crate) async fn set_status(
     State(shared): State<HandlerState>,
     Path(name): Path<String>,
@@ -89,6 +121,12 @@ pub(crate) async fn set_status(
     service_changed(changed)
 }
 
+/// Deregister a service.
+#[cfg_attr(test, utoipa::path(
+    delete, path = "/v1/services/{name}",
+    params(("name" = String, Path, description = "The name of the service. It may contain slashes."), Owner),
+    responses(Done, Forbidden, NotFound, Held, Unavailable),
+))]
 pub(crate) async fn deregister(
     State(shared): State<HandlerState>,
     Path(name): Path<String>,

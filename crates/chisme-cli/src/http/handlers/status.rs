@@ -12,6 +12,8 @@ use tokio::task::JoinSet;
 use crate::api::status::Readiness;
 use crate::http::errors::or_stopped;
 use crate::http::handler_state::HandlerState;
+#[cfg(test)]
+use crate::http::openapi::responses::Unavailable;
 use crate::process::panics::{self, Panicked};
 
 /// A node that meets nobody is ready after this time. It may be the first one, or the last one left.
@@ -24,6 +26,14 @@ const PAGE: &str = include_str!("../page.html");
 const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; connect-src 'self'; img-src data:; script-src 'unsafe-inline'; \
      style-src 'unsafe-inline'; frame-ancestors 'none'";
 
+/// Whether the agent is ready: it has joined the cluster, or met nobody for 10 seconds.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/ready",
+    responses(
+        (status = 200, description = "It is ready", body = Readiness),
+        (status = 503, description = "It is not ready yet", body = Readiness),
+    ),
+))]
 pub(crate) async fn ready(State(shared): State<HandlerState>) -> Response {
     let cluster = &shared.agent.cluster;
     let ready = cluster.is_ready(READY_ALONE_AFTER);
@@ -38,6 +48,11 @@ pub(crate) async fn ready(State(shared): State<HandlerState>) -> Response {
     (status, Json(Readiness { ready, reason: reason.to_owned() })).into_response()
 }
 
+/// A page for people: members, services, seeds and events.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/",
+    responses((status = 200, description = "HTML", body = String, content_type = "text/html")),
+))]
 pub(crate) async fn page() -> Response {
     let headers = [
         (header::CONTENT_TYPE, "text/html; charset=utf-8"),
@@ -46,15 +61,32 @@ pub(crate) async fn page() -> Response {
     (headers, PAGE).into_response()
 }
 
+/// Metrics for Prometheus.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/metrics",
+    responses((status = 200, description = "Text in the exposition format", body = String)),
+))]
 pub(crate) async fn metrics(State(shared): State<HandlerState>) -> Response {
     let text = shared.agent.metrics.render();
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response()
 }
 
+/// How well the node is connected.
+///
+/// The agent answers as long as it works, so this is a liveness probe.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/v1/health",
+    responses((status = 200, description = "The health", body = Health)),
+))]
 pub(crate) async fn health(State(shared): State<HandlerState>) -> Json<Health> {
     Json(shared.agent.cluster.health())
 }
 
+/// All about the agent: seeds, keys, notices, rejected datagrams, counters.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/v1/status",
+    responses((status = 200, description = "The status report", body = crate::api::status::StatusReport), Unavailable),
+))]
 pub(crate) async fn status(State(shared): State<HandlerState>) -> Result<Response, Panicked> {
     // In a task, because a reader that waits for its turn must not hold the lock. The task ends with the request.
     let mut task = JoinSet::new();

@@ -11,11 +11,24 @@ use crate::api::services::TagChanges;
 use crate::http::errors::changed;
 use crate::http::handler_state::HandlerState;
 use crate::http::json_body::JsonBody;
+#[cfg(test)]
+use crate::http::openapi::responses::{Done, Forbidden, Invalid, Malformed, Unavailable};
 
+/// The tags of this node.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/v1/tags",
+    responses((status = 200, description = "The tags", body = BTreeMap<String, String>)),
+))]
 pub(crate) async fn tags(State(shared): State<HandlerState>) -> Response {
     Json(&shared.agent.cluster.record().tags).into_response()
 }
 
+/// Replace all tags of this node.
+#[cfg_attr(test, utoipa::path(
+    put, path = "/v1/tags",
+    request_body = BTreeMap<String, String>,
+    responses(Done, Malformed, Forbidden, Invalid, Unavailable),
+))]
 pub(crate) async fn set_tags(
     State(shared): State<HandlerState>,
     JsonBody(tags): JsonBody<BTreeMap<String, String>>,
@@ -25,6 +38,14 @@ pub(crate) async fn set_tags(
     changed(result)
 }
 
+/// Change some tags.
+///
+/// `null` removes one.
+#[cfg_attr(test, utoipa::path(
+    patch, path = "/v1/tags",
+    request_body = BTreeMap<String, Option<String>>,
+    responses(Done, Malformed, Forbidden, Invalid, Unavailable),
+))]
 pub(crate) async fn change_tags(
     State(shared): State<HandlerState>,
     JsonBody(tags): JsonBody<TagChanges>,

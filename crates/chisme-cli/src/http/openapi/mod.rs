@@ -1,0 +1,87 @@
+//! Generates `openapi.json` from the handlers and their types, and checks the committed file. Only tests compile this.
+//!
+//! After a change of the API, `CHISME_REWRITE=1 cargo test -p chisme-cli --lib openapi` renews the file. The doc comments of
+//! handlers and fields become its descriptions.
+
+pub(super) mod responses;
+
+use std::collections::BTreeSet;
+
+use utoipa::OpenApi;
+
+use super::consul::catalog;
+use super::handlers::{events, keys, members, messages, services, status, tags};
+use super::{prometheus_sd, router};
+use crate::api::problem::Problem;
+
+#[derive(OpenApi)]
+#[openapi(
+    info(
+        title = "chisme agent",
+        version = "1",
+        description = "Cluster members, services and health, for programs in any language.\n\n\
+            The same paths are on the Unix socket of the agent, and on the address of `--http`. There, only GET requests \
+            are allowed unless the agent runs with `--http-write true`. Later versions add paths and fields, and change \
+            none: ignore fields that you do not know.",
+    ),
+    paths(
+        status::page,
+        status::ready,
+        status::metrics,
+        router::description,
+        status::health,
+        status::status,
+        members::members,
+        members::nodes,
+        members::connect,
+        members::ping,
+        members::forget,
+        members::refresh,
+        members::leave,
+        members::block,
+        events::events,
+        messages::messages,
+        messages::publish,
+        services::services,
+        services::instances,
+        services::register,
+        services::set_status,
+        services::deregister,
+        tags::tags,
+        tags::set_tags,
+        tags::change_tags,
+        keys::keys,
+        keys::add_key,
+        keys::use_key,
+        keys::revoke_key,
+        prometheus_sd::targets,
+        prometheus_sd::targets_of_service,
+        catalog::agent,
+        catalog::service_names,
+        catalog::service_instances,
+        catalog::service_health,
+        catalog::checks,
+    ),
+    components(schemas(Problem))
+)]
+struct Api;
+
+#[test]
+fn committed_file_is_up_to_date() {
+    let generated = Api::openapi().to_pretty_json().expect("JSON") + "\n";
+    if std::env::var_os("CHISME_REWRITE").is_some() {
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/src/http/openapi.json");
+        std::fs::write(path, generated).expect("written");
+        return;
+    }
+    assert!(
+        generated == router::OPENAPI,
+        "openapi.json is outdated: repeat this test with CHISME_REWRITE=1"
+    );
+}
+
+#[test]
+fn every_path_is_described() {
+    let described = Api::openapi().paths.paths.into_keys();
+    assert_eq!(BTreeSet::from_iter(router::paths()), described.collect());
+}

@@ -1,0 +1,58 @@
+//! The responses that several operations share, as `openapi.json` describes them.
+
+#![expect(dead_code, reason = "utoipa only reads the definitions of these types")]
+
+use std::collections::BTreeMap;
+
+use utoipa::IntoResponses;
+use utoipa::openapi::{Content, ObjectBuilder, RefOr, Response, ResponseBuilder, Type};
+
+use crate::api::problem::Problem;
+
+/// A change has succeeded. The body is `null`, for which utoipa derives no schema.
+pub(crate) struct Done;
+
+impl IntoResponses for Done {
+    fn responses() -> BTreeMap<String, RefOr<Response>> {
+        let null = Content::new(Some(ObjectBuilder::new().schema_type(Type::Null)));
+        let response = ResponseBuilder::new()
+            .description("The change is made")
+            .content("application/json", null);
+        BTreeMap::from([("200".to_owned(), response.build().into())])
+    }
+}
+
+/// The body is not the JSON that is described here.
+#[derive(IntoResponses)]
+#[response(status = 400)]
+pub(crate) struct Malformed(Problem);
+
+/// A parameter is invalid. The text says which and why.
+#[derive(IntoResponses)]
+#[response(status = 400)]
+pub(crate) struct BadQuery(Problem);
+
+/// This address is read-only, or the request comes from a web page.
+#[derive(IntoResponses)]
+#[response(status = 403)]
+pub(crate) struct Forbidden(Problem);
+
+/// There is no such service here.
+#[derive(IntoResponses)]
+#[response(status = 404)]
+pub(crate) struct NotFound(Problem);
+
+/// Another program keeps this service registered at this node, or it is registered without a lease.
+#[derive(IntoResponses)]
+#[response(status = 409)]
+pub(crate) struct Held(Problem);
+
+/// A value is invalid. The text says which and why.
+#[derive(IntoResponses)]
+#[response(status = 422)]
+pub(crate) struct Invalid(Problem);
+
+/// The node has stopped, or cannot take the request now.
+#[derive(IntoResponses)]
+#[response(status = 503)]
+pub(crate) struct Unavailable(Problem);
