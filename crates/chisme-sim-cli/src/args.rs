@@ -206,7 +206,7 @@ pub(crate) struct SwarmArgs {
 }
 
 fn time(text: &str) -> Result<Duration, String> {
-    chisme_view::form::parse_duration(text)
+    chisme_view::json::parse_duration(text)
         .map_err(|error| format!("{error}; a time looks like 10m or 1h 30m"))
 }
 

@@ -13,7 +13,7 @@ use crate::Snapshot;
 #[cfg_attr(feature = "utoipa", derive(utoipa::ToSchema))]
 pub struct Health {
     /// The time since the last datagram of another node, if there was one. JSON has it in milliseconds.
-    #[cfg_attr(feature = "serde", serde(rename = "last_heard_ms", with = "crate::form::millis"))]
+    #[cfg_attr(feature = "serde", serde(rename = "last_heard_ms", with = "crate::json::millis"))]
     #[cfg_attr(feature = "utoipa", schema(value_type = Option<u64>, required))]
     pub last_heard: Option<Duration>,
     /// How many members are up and not suspected, including this node.

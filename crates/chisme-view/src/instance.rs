@@ -11,7 +11,7 @@ use crate::Member;
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(
     feature = "serde",
-    serde(into = "crate::form::Instance", try_from = "crate::form::Instance")
+    serde(into = "crate::json::Instance", try_from = "crate::json::Instance")
 )]
 pub struct Instance {
     /// The member that offers it, with its tags, zone and round trip.

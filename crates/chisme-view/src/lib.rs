@@ -8,10 +8,10 @@
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
-#[cfg(feature = "serde")]
-pub mod form;
 mod health;
 mod instance;
+#[cfg(feature = "serde")]
+pub mod json;
 mod member;
 mod rtt;
 pub mod select;

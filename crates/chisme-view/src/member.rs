@@ -12,7 +12,7 @@ use crate::RoundTrips;
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(
     feature = "serde",
-    serde(into = "crate::form::Member", try_from = "crate::form::Member")
+    serde(into = "crate::json::Member", try_from = "crate::json::Member")
 )]
 #[non_exhaustive]
 pub struct Member {

@@ -11,7 +11,7 @@ use crate::{Instance, Member, select};
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(
     feature = "serde",
-    serde(into = "crate::form::Snapshot", try_from = "crate::form::Snapshot")
+    serde(into = "crate::json::Snapshot", try_from = "crate::json::Snapshot")
 )]
 pub struct Snapshot {
     members: Vec<Member>,

@@ -62,7 +62,7 @@ pub use chisme_proto::{
     Service, ServiceStatus, Session, Sibling, StopReason, VersionRange,
 };
 #[cfg(feature = "serde")]
-pub use chisme_view::form;
+pub use chisme_view::json;
 pub use chisme_view::{Health, Instance, Member, Snapshot, select};
 pub use cluster::builder::{Builder, StartError};
 pub use cluster::event_stream::Events;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chisme::form::parse_duration;
+use chisme::json::parse_duration;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serializer};
 

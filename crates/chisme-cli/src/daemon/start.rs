@@ -36,7 +36,7 @@ use crate::http::server::{Http, Server, bind_http};
 use crate::listener::descriptors;
 use crate::logging::log_writer::LogWriter;
 use crate::process::core_dumps::disable_core_dumps;
-use crate::process::parent_death::die_with_parent;
+use crate::process::demo_child::die_with_parent;
 use crate::process::signals::Signals;
 use crate::process::systemd;
 use crate::runtime_dir::directory::RuntimeDir;

@@ -1,6 +1,6 @@
 //! The HTTP API of an agent, on its control socket and on the address of `--http`.
 //!
-//! A request passes `server`, `access`, `request_limits` and `schedule`. Then `router` hands it to `handlers`, `consul` or
+//! A request passes `server`, `access`, `request_limits` and `thread_selection`. Then `router` hands it to `handlers`, `consul` or
 //! `prometheus_sd`. `json_list` streams long responses, and `response_memory` estimates what they hold.
 //! `openapi` generates `openapi.json`, the description for users.
 
@@ -17,6 +17,6 @@ mod prometheus_sd;
 mod request_limits;
 mod response_memory;
 pub(crate) mod router;
-mod schedule;
 pub(crate) mod server;
 mod service_entries;
+mod thread_selection;

@@ -16,7 +16,7 @@ use super::handler_state::HandlerState;
 use super::handlers::{events, keys, members, messages, services, status, tags};
 use super::prometheus_sd;
 use super::request_limits::limit_request;
-use super::schedule::schedule;
+use super::thread_selection::schedule;
 use crate::agent::state::AgentState;
 
 /// The description of this API in the format OpenAPI 3.1.

@@ -1,10 +1,10 @@
 //! Secrets and cryptography: from the shared cookie to the keys that authenticate and encrypt datagrams.
 
 mod cookie;
-mod key;
+mod derived_key;
 mod keyring;
 
 pub use cookie::{Cookie, CookieError, StretchedCookie};
-pub(crate) use key::{Key, NONCE_LEN, TAG_LEN};
-pub use key::{KeyId, ParseKeyIdError};
+pub(crate) use derived_key::{Key, NONCE_LEN, TAG_LEN};
+pub use derived_key::{KeyId, ParseKeyIdError};
 pub use keyring::{Encryption, KeyReport, KeyRing, KeyStatus, MAX_ACCEPTED_KEYS};

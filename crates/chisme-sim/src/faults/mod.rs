@@ -4,7 +4,6 @@
 //! on subnets, and `attack` generates the datagrams of attackers.
 
 mod attack;
-mod interfaces;
 mod ongoing;
 
 use std::collections::BTreeMap;

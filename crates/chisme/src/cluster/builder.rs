@@ -13,8 +13,8 @@ use chisme_proto::{
 use tokio::sync::{Semaphore, broadcast, mpsc, oneshot, watch};
 use tracing::Instrument;
 
+use super::cookie_cache::key_ring;
 use super::handle::{Channels, Cluster, FixedSettings};
-use super::key_derivation::key_ring;
 use super::messages::MAX_IN_FLIGHT;
 use crate::driver::{Driver, Ended, Publisher, SaveCookie, State};
 use crate::net::interfaces::{self, GuessedEndpoints};

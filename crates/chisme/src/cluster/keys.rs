@@ -6,8 +6,8 @@ use chisme_proto::{Cookie, Encryption, KeyChange, KeyId, KeyRing, MemberKeys, No
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
+use super::cookie_cache::{key_ring, stretch};
 use super::handle::{Cluster, Stopped};
-use super::key_derivation::{key_ring, stretch};
 use crate::driver::Request;
 use crate::system::thread::in_background;
 

@@ -1,9 +1,9 @@
 //! The API for services: the builder, the handle, and one file for each group of its methods.
 
 pub(crate) mod builder;
+mod cookie_cache;
 pub(crate) mod event_stream;
 pub(crate) mod handle;
-mod key_derivation;
 pub(crate) mod keys;
 pub(crate) mod messages;
 pub(crate) mod quorum;

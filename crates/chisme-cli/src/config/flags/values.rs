@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use chisme::form::parse_duration;
+use chisme::json::parse_duration;
 use chisme::proto::VersionRange;
 use chisme::seed::{ParseSeedError, Seed};
 use chisme::{IpNet, Record, RecordError, Service};

@@ -6,7 +6,7 @@ use axum::extract::{FromRequestParts, Query};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
-use chisme::form::parse_duration;
+use chisme::json::parse_duration;
 use chisme::{ServiceStatus, Snapshot};
 
 use super::tags::tags;

@@ -19,7 +19,7 @@ use crate::http::openapi::responses::{Done, Forbidden, Invalid, Malformed, Unava
 /// All members, those that are down or have left included.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/members",
-    responses((status = 200, description = "The members", body = Vec<chisme::form::Member>)),
+    responses((status = 200, description = "The members", body = Vec<chisme::json::Member>)),
 ))]
 pub(crate) async fn members(State(shared): State<HandlerState>) -> Response {
     let snapshot = shared.agent.cluster.snapshot();

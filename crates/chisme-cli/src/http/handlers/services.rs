@@ -27,7 +27,7 @@ const MAX_OWNER_BYTES: usize = 256;
 /// The services of all members, in any status.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/services",
-    responses((status = 200, description = "The instances", body = Vec<chisme::form::Instance>)),
+    responses((status = 200, description = "The instances", body = Vec<chisme::json::Instance>)),
 ))]
 pub(crate) async fn services(State(shared): State<HandlerState>) -> Response {
     let snapshot = shared.agent.cluster.snapshot();
@@ -43,7 +43,7 @@ pub(crate) async fn services(State(shared): State<HandlerState>) -> Response {
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/instances/{name}",
     params(("name" = String, Path, description = "The name of the service. It may contain slashes.")),
-    responses((status = 200, description = "The instances", body = Vec<chisme::form::Instance>)),
+    responses((status = 200, description = "The instances", body = Vec<chisme::json::Instance>)),
 ))]
 pub(crate) async fn instances(
     State(shared): State<HandlerState>,

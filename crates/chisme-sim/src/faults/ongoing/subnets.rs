@@ -1,6 +1,6 @@
 //! The effects of a fault on the interfaces of nodes in one subnet.
 
-use super::ongoing::Ongoing;
+use super::Ongoing;
 use crate::scenario::{Fault, SubnetChange};
 use crate::world::{Barrier, Disturbance, World};
 

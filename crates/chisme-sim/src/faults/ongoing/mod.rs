@@ -2,6 +2,8 @@
 //!
 //! The schedule is in the parent module.
 
+mod subnets;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
