@@ -13,7 +13,7 @@ use crate::Snapshot;
 #[cfg_attr(feature = "utoipa", derive(utoipa::ToSchema))]
 pub struct Health {
     /// The time since the last datagram of another node, if there was one. JSON has it in milliseconds.
-    #[cfg_attr(feature = "serde", serde(rename = "last_heard_ms", with = "crate::json::millis"))]
+    #[cfg_attr(feature = "serde", serde(rename = "last_heard_ms", with = "millis"))]
     #[cfg_attr(feature = "utoipa", schema(value_type = Option<u64>, required))]
     pub last_heard: Option<Duration>,
     /// How many members are up and not suspected, including this node.
@@ -43,5 +43,28 @@ impl Health {
             is_cut_off: reach.is_cut_off,
             is_refused: reach.is_refused,
         }
+    }
+}
+
+/// Writes a duration as a whole number of milliseconds.
+#[cfg(feature = "serde")]
+mod millis {
+    use std::time::Duration;
+
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    pub(super) fn serialize<S: Serializer>(
+        duration: &Option<Duration>,
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
+        let millis =
+            duration.map(|duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX));
+        millis.serialize(serializer)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<Option<Duration>, D::Error> {
+        Ok(Option::<u64>::deserialize(deserializer)?.map(Duration::from_millis))
     }
 }

@@ -8,11 +8,6 @@ use crate::Member;
 
 /// A service on one member.
 #[derive(Clone, Debug)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(
-    feature = "serde",
-    serde(into = "crate::json::Instance", try_from = "crate::json::Instance")
-)]
 pub struct Instance {
     /// The member that offers it, with its tags, zone and round trip.
     pub member: Member,

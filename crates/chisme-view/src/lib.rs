@@ -8,14 +8,27 @@
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
-mod health;
+// The modules, from the bottom up. Each imports only lower layers (`tests/architecture`).
+
+// Layer 1: the round-trip times that all members share.
+mod rtt;
+
+// Layer 2: one member.
+mod member;
+
+// Layer 3: one service of a member.
 mod instance;
+
+// Layer 4: load balancing and sharding.
+pub mod select;
+
+// Layer 5: all members.
+mod snapshot;
+
+// Layer 6: what is derived from a snapshot.
+mod health;
 #[cfg(feature = "serde")]
 pub mod json;
-mod member;
-mod rtt;
-pub mod select;
-mod snapshot;
 
 pub use chisme_proto::{Endpoints, Record, Service};
 pub use health::Health;

@@ -9,11 +9,6 @@ use crate::RoundTrips;
 
 /// One member, as this node sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(
-    feature = "serde",
-    serde(into = "crate::json::Member", try_from = "crate::json::Member")
-)]
 #[non_exhaustive]
 pub struct Member {
     /// Its name.

@@ -8,11 +8,6 @@ use crate::{Instance, Member, select};
 
 /// The members of the cluster at one moment. Services get it in an `Arc`, so it never changes for them.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
-#[cfg_attr(
-    feature = "serde",
-    serde(into = "crate::json::Snapshot", try_from = "crate::json::Snapshot")
-)]
 pub struct Snapshot {
     members: Vec<Member>,
     departed: Vec<Member>,

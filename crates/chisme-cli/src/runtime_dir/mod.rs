@@ -6,6 +6,7 @@
 pub(crate) mod claim;
 pub(crate) mod directory;
 pub(crate) mod location;
+mod lookup;
 mod no_agent_hint;
 pub(crate) mod node_file;
 mod running_agents;

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use super::{Entry, Members};
-use crate::types::{Evidence, Id, Index};
-use crate::{Event, Instant, MemberState, MemberView, Record};
+use super::Entry;
+use crate::types::Evidence;
+use crate::{Event, MemberState, MemberView, Record};
 
 impl Entry {
     /// Returns the view of a member that users saw last; none if it was never up.
@@ -27,46 +27,8 @@ impl Entry {
     }
 }
 
-impl Members {
-    /// The kernel of a suspect answers. Returns the event if that is new.
-    pub(crate) fn set_busy(&mut self, id: &Id) -> Option<Event> {
-        let entry = self.at_mut(id.index)?;
-        if entry.is_busy || entry.shown != Some(MemberState::Suspect) {
-            return None;
-        }
-        entry.is_busy = true;
-        entry.view().map(Event::Busy)
-    }
-
-    /// Publishes a member as it is now. Returns the events that lead there from what users saw before.
-    pub(super) fn publish(
-        &mut self,
-        index: Index,
-        old_view: Option<MemberView>,
-        now: Instant,
-    ) -> Vec<Event> {
-        let Some(entry) = self.at_mut(index) else { return Vec::new() };
-        let state = entry.status.shown();
-        // Neither counts nor digests depend on these two.
-        entry.since = now;
-        if old_view.is_none() && !state.is_up() {
-            // Users have never seen the member up, so its end is no event.
-            return Vec::new();
-        }
-        entry.shown = Some(state);
-        if let Some(old) = &old_view
-            && old.session == entry.session
-            && old.state.is_up() == state.is_up()
-        {
-            entry.since = old.since;
-        }
-        let Some(view) = entry.view() else { return Vec::new() };
-        events(old_view, view)
-    }
-}
-
 /// Returns the events that lead from one view of a member to the next.
-fn events(old: Option<MemberView>, new: MemberView) -> Vec<Event> {
+pub(super) fn events(old: Option<MemberView>, new: MemberView) -> Vec<Event> {
     let Some(old) = old else { return events_of_arrival(new) };
     if old.session != new.session {
         // Another process has the name now.

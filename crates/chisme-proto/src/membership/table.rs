@@ -12,11 +12,12 @@ use rand::rngs::ChaCha8Rng;
 use rand::seq::IndexedRandom;
 
 use super::addresses::AddressSet;
+use super::events::events;
 use super::hash_order::{List, Order, Position, grow};
 use super::{Churn, Entry};
 use crate::types::{BucketSet, Digests, Id, Index, NameHash, Status};
 use crate::wire::{PeerRef, Published, Update};
-use crate::{Endpoints, Event, Instant, MemberState, NodeName, Session};
+use crate::{Endpoints, Event, Instant, MemberState, MemberView, NodeName, Session};
 
 /// How often a random member is drawn until its path is known.
 const MAX_PATH_DRAWS: usize = 4;
@@ -399,5 +400,39 @@ impl Members {
         self.change(id.index, |entry| entry.record = Some(published));
         let view = self.at(id.index)?.view()?;
         if view.state.is_up() { Some(Event::Updated(view)) } else { None }
+    }
+}
+
+/// What users see.
+impl Members {
+    /// The kernel of a suspect answers. Returns the event if that is new.
+    pub(crate) fn set_busy(&mut self, id: &Id) -> Option<Event> {
+        let entry = self.at_mut(id.index)?;
+        if entry.is_busy || entry.shown != Some(MemberState::Suspect) {
+            return None;
+        }
+        entry.is_busy = true;
+        entry.view().map(Event::Busy)
+    }
+
+    /// Publishes a member as it is now. Returns the events that lead there from what users saw before.
+    fn publish(&mut self, index: Index, old_view: Option<MemberView>, now: Instant) -> Vec<Event> {
+        let Some(entry) = self.at_mut(index) else { return Vec::new() };
+        let state = entry.status.shown();
+        // Neither counts nor digests depend on these two.
+        entry.since = now;
+        if old_view.is_none() && !state.is_up() {
+            // Users have never seen the member up, so its end is no event.
+            return Vec::new();
+        }
+        entry.shown = Some(state);
+        if let Some(old) = &old_view
+            && old.session == entry.session
+            && old.state.is_up() == state.is_up()
+        {
+            entry.since = old.since;
+        }
+        let Some(view) = entry.view() else { return Vec::new() };
+        events(old_view, view)
     }
 }

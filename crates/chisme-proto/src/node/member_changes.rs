@@ -73,37 +73,6 @@ impl Node {
         }
     }
 
-    /// Forgets the tombstones beyond the limit.
-    fn forget_tombstones(&mut self) {
-        while self.members.tombstones() > self.members.max_tombstones() {
-            let Some(id) = self.members.tombstone_to_forget() else { return };
-            self.remove_tombstone(id);
-        }
-    }
-
-    /// Forgets the members that have been down or left for a long time.
-    pub(super) fn forget_old_tombstones(&mut self) {
-        let mut old = Vec::new();
-        for entry in self.members.gone() {
-            let age = self.now.saturating_since(entry.since);
-            if age >= self.config.forget_after {
-                old.push(entry.id());
-            }
-        }
-        for id in old {
-            self.remove_tombstone(id);
-        }
-    }
-
-    fn remove_tombstone(&mut self, id: Id) {
-        let Some(entry) = self.members.exactly(&id) else { return };
-        let hash = entry.hash();
-        self.members.remove(id.index);
-        self.components.verifier.forget(id.index);
-        self.components.security.windows.forget(hash);
-        self.counters.tombstones_forgotten += 1;
-    }
-
     /// A member has answered a probe of this node, so no other member can have invented it.
     pub(super) fn member_answered(&mut self, id: &Id) {
         self.members.note_answer(id);

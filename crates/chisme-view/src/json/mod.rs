@@ -1,7 +1,7 @@
-//! The stable form in which members and services are written, for example as JSON. `chisme members --json` prints it.
+//! The stable JSON representation of members and services. `chisme members --json` prints it.
 //!
-//! [`Snapshot`](crate::Snapshot), [`Member`](crate::Member) and [`Instance`](crate::Instance) are serialised in these
-//! forms. Later versions may add fields.
+//! [`Snapshot`](crate::Snapshot), [`Member`](crate::Member) and [`Instance`](crate::Instance) are serialised as these
+//! types, in any serde format. Later versions may add fields.
 
 mod duration;
 
@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use chisme_proto::{Endpoints, MemberState, NodeName, Record, RecordError, Session};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 #[doc(hidden)]
 pub use self::duration::{DurationError, parse_duration};
@@ -113,17 +113,17 @@ pub struct Snapshot {
     pub departed: Vec<Member>,
 }
 
-/// The text is not in the stable form. The message names the field.
+/// A field has an invalid value. The message names the field.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct InvalidForm(String);
+pub struct InvalidField(String);
 
-impl std::fmt::Display for InvalidForm {
+impl std::fmt::Display for InvalidField {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.0)
     }
 }
 
-impl std::error::Error for InvalidForm {}
+impl std::error::Error for InvalidField {}
 
 impl Member {
     /// Returns a member without its tags and services.
@@ -156,40 +156,40 @@ impl From<crate::Member> for Member {
 }
 
 impl TryFrom<Member> for crate::Member {
-    type Error = InvalidForm;
+    type Error = InvalidField;
 
-    fn try_from(form: Member) -> Result<Self, InvalidForm> {
-        let name = NodeName::parse(&form.name).map_err(|error| invalid("name", error))?;
-        let state: MemberState = form.state.parse().map_err(|error| invalid("state", error))?;
+    fn try_from(json: Member) -> Result<Self, InvalidField> {
+        let name = NodeName::parse(&json.name).map_err(|error| invalid("name", error))?;
+        let state: MemberState = json.state.parse().map_err(|error| invalid("state", error))?;
         let since: SystemTime =
-            humantime::parse_rfc3339(&form.since).map_err(|error| invalid("since", error))?;
-        let session = u64::from_str_radix(&form.session, 16).map_err(|e| invalid("session", e))?;
+            humantime::parse_rfc3339(&json.since).map_err(|error| invalid("since", error))?;
+        let session = u64::from_str_radix(&json.session, 16).map_err(|e| invalid("session", e))?;
         let mut endpoints = Endpoints::default();
-        form.addrs.into_iter().for_each(|addr| endpoints.set(addr));
-        let mut record = Record::default().with_tags(form.tags);
-        for service in form.services {
+        json.addrs.into_iter().for_each(|addr| endpoints.set(addr));
+        let mut record = Record::default().with_tags(json.tags);
+        for service in json.services {
             record = record.with_service(service.try_into().map_err(|e| invalid("services", e))?);
         }
         let session = Session::from_u64(session);
         let rtts = RoundTrips::default();
-        if let Some(rtt) = form.rtt_us {
+        if let Some(rtt) = json.rtt_us {
             rtts.set(session, Duration::from_micros(rtt));
         }
         let view = chisme_proto::MemberView::new(name, session, endpoints);
         let member = Self::new(view, since, &rtts);
         Ok(Self {
             state,
-            is_busy: form.busy,
-            is_forgotten: form.forgotten,
-            is_local: form.local,
+            is_busy: json.busy,
+            is_forgotten: json.forgotten,
+            is_local: json.local,
             record: Arc::new(record),
             ..member
         })
     }
 }
 
-fn invalid(field: &str, error: impl std::fmt::Display) -> InvalidForm {
-    InvalidForm(format!("{field} of a member: {error}"))
+fn invalid(field: &str, error: impl std::fmt::Display) -> InvalidField {
+    InvalidField(format!("{field} of a member: {error}"))
 }
 
 impl From<&chisme_proto::Service> for Service {
@@ -209,12 +209,12 @@ impl TryFrom<Service> for chisme_proto::Service {
     type Error = RecordError;
 
     /// Fails if the status is not valid.
-    fn try_from(form: Service) -> Result<Self, RecordError> {
-        let mut service = Self::new(&form.name, form.port)
-            .version(&form.version)
-            .status(form.status.parse()?)
-            .weight(form.weight);
-        service.metadata = form.metadata;
+    fn try_from(json: Service) -> Result<Self, RecordError> {
+        let mut service = Self::new(&json.name, json.port)
+            .version(&json.version)
+            .status(json.status.parse()?)
+            .weight(json.weight);
+        service.metadata = json.metadata;
         Ok(service)
     }
 }
@@ -232,29 +232,30 @@ impl From<crate::Instance> for Instance {
 }
 
 impl TryFrom<Instance> for crate::Instance {
-    type Error = InvalidForm;
+    type Error = InvalidField;
 
-    fn try_from(form: Instance) -> Result<Self, InvalidForm> {
-        let service = form.service.try_into();
-        let service = service.map_err(|error: RecordError| InvalidForm(error.to_string()))?;
-        Ok(Self { member: form.member.try_into()?, service })
+    fn try_from(json: Instance) -> Result<Self, InvalidField> {
+        let service = json.service.try_into();
+        let service = service.map_err(|error: RecordError| InvalidField(error.to_string()))?;
+        Ok(Self { member: json.member.try_into()?, service })
     }
 }
 
 impl From<crate::Snapshot> for Snapshot {
     fn from(snapshot: crate::Snapshot) -> Self {
-        let forms = |members: &[crate::Member]| members.iter().cloned().map(Member::from).collect();
-        Self { members: forms(snapshot.members()), departed: forms(snapshot.departed()) }
+        let convert =
+            |members: &[crate::Member]| members.iter().cloned().map(Member::from).collect();
+        Self { members: convert(snapshot.members()), departed: convert(snapshot.departed()) }
     }
 }
 
 impl TryFrom<Snapshot> for crate::Snapshot {
-    type Error = InvalidForm;
+    type Error = InvalidField;
 
-    fn try_from(form: Snapshot) -> Result<Self, InvalidForm> {
+    fn try_from(json: Snapshot) -> Result<Self, InvalidField> {
         let mut local = None;
         let mut others = Vec::new();
-        for member in form.members.into_iter().chain(form.departed) {
+        for member in json.members.into_iter().chain(json.departed) {
             let member = crate::Member::try_from(member)?;
             if member.is_local && local.is_none() {
                 local = Some(member);
@@ -264,32 +265,33 @@ impl TryFrom<Snapshot> for crate::Snapshot {
         }
         match local {
             Some(local) => Ok(Self::new(local, others)),
-            None => Err(InvalidForm("members: none is local".to_owned())),
+            None => Err(InvalidField("members: none is local".to_owned())),
         }
     }
 }
 
-/// Writes a duration as a whole number of milliseconds.
-pub(crate) mod millis {
-    use std::time::Duration;
+/// Implements serde's traits for the type of the same name in the crate root, by converting it.
+///
+/// serde's attributes `into` and `try_from` would make that type import this module, which imports it.
+macro_rules! serde_by_conversion {
+    ($name:ident) => {
+        impl Serialize for crate::$name {
+            fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+                $name::from(self.clone()).serialize(serializer)
+            }
+        }
 
-    use serde::{Deserialize, Deserializer, Serialize, Serializer};
-
-    pub(crate) fn serialize<S: Serializer>(
-        duration: &Option<Duration>,
-        serializer: S,
-    ) -> Result<S::Ok, S::Error> {
-        let millis =
-            duration.map(|duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX));
-        millis.serialize(serializer)
-    }
-
-    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
-        deserializer: D,
-    ) -> Result<Option<Duration>, D::Error> {
-        Ok(Option::<u64>::deserialize(deserializer)?.map(Duration::from_millis))
-    }
+        impl<'de> Deserialize<'de> for crate::$name {
+            fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+                $name::deserialize(deserializer)?.try_into().map_err(de::Error::custom)
+            }
+        }
+    };
 }
+
+serde_by_conversion!(Member);
+serde_by_conversion!(Instance);
+serde_by_conversion!(Snapshot);
 
 /// The OpenAPI schemas of text fields with a fixed set of values.
 #[cfg(feature = "utoipa")]

@@ -1,0 +1,70 @@
+//! Finds the runtime directory in which a client command looks for agents.
+
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use anyhow::bail;
+use rustix::process::getuid;
+
+use super::directory::RuntimeDir;
+use super::location::{self, SYSTEM_DIR, is_ours};
+use super::no_agent_hint::no_agent_message;
+
+impl RuntimeDir {
+    /// Opens the directory for a command that looks for agents. Does not create it. The superuser may name the directory of
+    /// another user, unless everybody could have made it, as in `/tmp`: that user would get the cookies of the superuser.
+    ///
+    /// # Errors
+    /// As for [`open`](Self::open), and if the directory is missing, because then no agent runs.
+    pub(crate) fn find(named: Option<&Path>) -> anyhow::Result<Self> {
+        let path = match named {
+            Some(path) => path.to_owned(),
+            None => Self::default_for_command()?,
+        };
+        let metadata = match fs::symlink_metadata(&path) {
+            Ok(metadata) => metadata,
+            Err(e) if e.kind() == io::ErrorKind::NotFound => bail!(no_agent_message(&path)),
+            // The check below says what is wrong.
+            Err(_) => return Self::checked(path, getuid().as_raw()),
+        };
+        // Only the superuser can make the directory of the system.
+        let is_safe =
+            path == Path::new(SYSTEM_DIR) || (named.is_some() && !is_in_public_folder(&path));
+        let owner = if getuid().is_root() && is_safe { metadata.uid() } else { getuid().as_raw() };
+        Self::checked(path, owner)
+    }
+
+    /// Returns the user's default directory if an agent runs there, else that of the system's agent if this user may use it.
+    fn default_for_command() -> anyhow::Result<PathBuf> {
+        let system_dir = PathBuf::from(SYSTEM_DIR);
+        let may_use_system_dir =
+            is_ours(&system_dir) || (getuid().is_root() && system_dir.exists());
+        let Some(own) = location::existing_default() else {
+            if may_use_system_dir {
+                return Ok(system_dir);
+            }
+            bail!(no_agent_message(&location::preferred()));
+        };
+        if may_use_system_dir && Self::checked(own.clone(), getuid().as_raw())?.nodes().is_empty() {
+            return Ok(system_dir);
+        }
+        Ok(own)
+    }
+}
+
+/// Returns whether every user can make such a path, as in `/tmp`.
+fn is_in_public_folder(path: &Path) -> bool {
+    let Ok(path) = path.canonicalize() else { return true };
+    for folder in path.ancestors().skip(1) {
+        let Ok(metadata) = fs::metadata(folder) else { return true };
+        if metadata.mode() & 0o002 != 0 {
+            return true;
+        }
+        if metadata.uid() == 0 {
+            // Only the superuser makes something here.
+            return false;
+        }
+    }
+    false
+}
