@@ -58,13 +58,13 @@ pub(crate) struct Notices {
 #[derive(Debug)]
 struct Entry {
     at: SystemTime,
-    described: Described,
+    described: NoticeText,
     count: u64,
 }
 
 /// An event that concerns the operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Described {
+pub(crate) struct NoticeText {
     pub(crate) kind: EventKind,
     /// The text for the operator. Repetitions have the same text.
     pub(crate) text: String,
@@ -130,7 +130,7 @@ impl Notices {
 }
 
 /// Describes an event for the operator. None if it is only a change of the view.
-pub(crate) fn describe(event: &Event) -> Option<Described> {
+pub(crate) fn describe(event: &Event) -> Option<NoticeText> {
     let mut count = 1;
     let mut is_mismatch = false;
     let (kind, text) = match event {
@@ -173,7 +173,7 @@ pub(crate) fn describe(event: &Event) -> Option<Described> {
         }
         _ => return None,
     };
-    Some(Described { kind, text, count, is_mismatch })
+    Some(NoticeText { kind, text, count, is_mismatch })
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use crate::{LifelineId, Output, ProbeId, Session, StopReason};
 pub(crate) enum Action {
     /// Send a body to a process.
     Send { to: SocketAddr, session: Session, body: Body<'static>, by: Carrier },
-    /// Send a body to a member on its path. If the path is unknown, the datagram waits for it. The probe names the
+    /// Send a body to a member on its path. If the path is unknown, the datagram waits for it. `probe` identifies the
     /// datagram, if the host of the member may refuse it.
     SendTo { to: Id, body: Body<'static>, probe: Option<ProbeId> },
     /// Change the status of a member, and spread the change.

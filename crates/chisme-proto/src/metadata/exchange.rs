@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use super::Metadata;
-use super::fetch::{Begin, Put};
+use super::fetch::{InsertOutcome, StartOutcome};
 use crate::context::{Context, Spread, Timer};
 use crate::types::{Id, NameHash};
 use crate::wire::envelope::MAX_DATAGRAM;
@@ -159,14 +159,16 @@ impl Metadata {
             return None;
         }
         match self.fetches.put(part, cx.now) {
-            Put::Whole { bytes, spread } => self.accept_record(&key, bytes, spread, cx),
-            Put::Taken => None,
+            InsertOutcome::Whole { bytes, spread } => self.accept_record(&key, bytes, spread, cx),
+            InsertOutcome::Taken => None,
             // An unrequested record: an update that spreads.
-            Put::Useless if fragments(len) == 1 && part.bytes.len() == usize::from(len) => {
+            InsertOutcome::Useless
+                if fragments(len) == 1 && part.bytes.len() == usize::from(len) =>
+            {
                 self.fetches.end(key.hash);
                 self.accept_record(&key, part.bytes.to_vec(), true, cx)
             }
-            Put::Useless => {
+            InsertOutcome::Useless => {
                 cx.counters.records_refused += 1;
                 None
             }
@@ -209,12 +211,12 @@ impl Metadata {
             return;
         }
         match self.fetches.begin(row, from, spread == Spread::Yes, cx.now) {
-            Begin::Request(request) => {
+            StartOutcome::Request(request) => {
                 outbox.add_request(request);
                 super::tick_soon(cx);
             }
-            Begin::InFlight => {}
-            Begin::Full => {
+            StartOutcome::InFlight => {}
+            StartOutcome::Full => {
                 self.had_no_room = true;
                 cx.counters.record_fetches_dropped += 1;
             }

@@ -39,7 +39,7 @@ pub(crate) struct Fetch {
 
 /// The result of taking a fragment.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Put {
+pub(crate) enum InsertOutcome {
     /// Not wanted, there already, or not as long as it should be.
     Useless,
     /// More are missing.
@@ -57,7 +57,7 @@ pub(crate) struct Fetches {
 
 /// Whether a record can be fetched.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Begin {
+pub(crate) enum StartOutcome {
     /// Ask for it now.
     Request(RecordRequest),
     /// It is on its way, or a newer one.
@@ -85,7 +85,7 @@ impl Fetches {
         source: Id,
         spread: bool,
         now: Instant,
-    ) -> Begin {
+    ) -> StartOutcome {
         let RecordRow { key, len } = row;
         if let Some(fetch) = self.wanted.get_mut(&key.hash)
             && fetch.row.key.stamp >= key.stamp
@@ -96,14 +96,14 @@ impl Fetches {
                     fetch.sources.push(source);
                 }
             }
-            return Begin::InFlight;
+            return StartOutcome::InFlight;
         }
         // An older version makes room.
         self.end(key.hash);
         let pieces = fragments(len);
         let large = pieces > 1;
         if self.wanted.len() >= MAX_FETCHES || (large && self.large >= MAX_LARGE_FETCHES) {
-            return Begin::Full;
+            return StartOutcome::Full;
         }
         let missing = u32::MAX >> (u32::BITS - u32::from(pieces));
         let fetch = Fetch {
@@ -117,20 +117,20 @@ impl Fetches {
         };
         self.wanted.insert(key.hash, fetch);
         self.large += usize::from(large);
-        Begin::Request(RecordRequest { key, missing })
+        StartOutcome::Request(RecordRequest { key, missing })
     }
 
     /// Takes a fragment in.
-    pub(crate) fn put(&mut self, part: &RecordPart, now: Instant) -> Put {
+    pub(crate) fn put(&mut self, part: &RecordPart, now: Instant) -> InsertOutcome {
         let RecordPart { row, index, bytes } = part;
-        let Some(fetch) = self.wanted.get_mut(&row.key.hash) else { return Put::Useless };
-        let Some(range) = fragment_range(row.len, *index) else { return Put::Useless };
+        let Some(fetch) = self.wanted.get_mut(&row.key.hash) else { return InsertOutcome::Useless };
+        let Some(range) = fragment_range(row.len, *index) else { return InsertOutcome::Useless };
         if fetch.row != *row || range.len() != bytes.len() {
-            return Put::Useless;
+            return InsertOutcome::Useless;
         }
         let bit = 1_u32 << index;
         if fetch.missing & bit == 0 {
-            return Put::Useless;
+            return InsertOutcome::Useless;
         }
         fetch.bytes.resize(row.len.into(), 0);
         fetch.bytes[range].copy_from_slice(bytes);
@@ -138,10 +138,10 @@ impl Fetches {
         fetch.requested_at = now;
         fetch.tries = 0;
         if fetch.missing != 0 {
-            return Put::Taken;
+            return InsertOutcome::Taken;
         }
         let fetch = self.end(row.key.hash).expect("it was there a line above");
-        Put::Whole { bytes: fetch.bytes, spread: fetch.spread }
+        InsertOutcome::Whole { bytes: fetch.bytes, spread: fetch.spread }
     }
 
     /// No longer wanted.

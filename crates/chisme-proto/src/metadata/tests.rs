@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::{Just, Strategy, any, prop_oneof, proptest};
 
-use super::fetch::{Begin, FETCH_RETRY_INTERVAL, Fetches, MAX_FETCHES, MAX_LARGE_FETCHES, Put};
+use super::fetch::{
+    FETCH_RETRY_INTERVAL, Fetches, InsertOutcome, MAX_FETCHES, MAX_LARGE_FETCHES, StartOutcome,
+};
 use crate::types::{Id, Index, NameHash};
 use crate::wire::{
     FRAGMENT_BYTES, Published, RecordKey, RecordPart, RecordRow, Stamp, fragments,
@@ -113,7 +115,7 @@ proptest! {
         let published = published(len);
         let row = |stamp| row(9, stamp, published.len());
         let mut fetches = Fetches::default();
-        let Begin::Request(mut wanted) =
+        let StartOutcome::Request(mut wanted) =
             fetches.begin(row(published.stamp), member(1), true, at(0))
         else {
             panic!("there is room");
@@ -135,15 +137,15 @@ proptest! {
                 let wrong = &bytes[..bytes.len() - 1];
                 let now = at(1_000 * round);
                 let wrong = part(row(published.stamp), index, wrong);
-                assert_eq!(fetches.put(&wrong, now), Put::Useless);
+                assert_eq!(fetches.put(&wrong, now), InsertOutcome::Useless);
                 let older = part(row(stamp(7, 2)), index, bytes);
-                assert_eq!(fetches.put(&older, now), Put::Useless);
+                assert_eq!(fetches.put(&older, now), InsertOutcome::Useless);
                 match fetches.put(&part(row(published.stamp), index, bytes), now) {
-                    Put::Whole { bytes, spread } => {
+                    InsertOutcome::Whole { bytes, spread } => {
                         assert!(spread);
                         whole = Some(bytes);
                     }
-                    Put::Taken | Put::Useless => {}
+                    InsertOutcome::Taken | InsertOutcome::Useless => {}
                 }
             }
             if whole.is_some() {
@@ -181,8 +183,10 @@ fn fetch_alternates_sources_and_gives_up() {
     let begin = |fetches: &mut Fetches, from| {
         fetches.begin(row(9, stamp(1, 1), 900), member(from), false, at(0))
     };
-    assert!(matches!(begin(&mut fetches, 1), Begin::Request(wanted) if wanted.missing == 0b11));
-    assert_eq!(begin(&mut fetches, 2), Begin::InFlight);
+    assert!(
+        matches!(begin(&mut fetches, 1), StartOutcome::Request(wanted) if wanted.missing == 0b11)
+    );
+    assert_eq!(begin(&mut fetches, 2), StartOutcome::InFlight);
     assert_eq!(fetches.overdue(at(199)), (vec![], 0), "not yet");
     let mut requested_at = Vec::new();
     for round in 1.. {
@@ -203,18 +207,18 @@ fn newer_version_replaces_a_running_fetch() {
     fetches.begin(row(9, stamp(1, 1), 900), member(1), false, at(0));
     assert!(matches!(
         fetches.begin(row(9, stamp(1, 2), 900), member(1), false, at(0)),
-        Begin::Request(_)
+        StartOutcome::Request(_)
     ));
     assert_eq!(
         fetches.begin(row(9, stamp(1, 1), 900), member(1), false, at(0)),
-        Begin::InFlight,
+        StartOutcome::InFlight,
         "an older one is no offers"
     );
     let first = old.fragment(0).expect("there");
     let first = part(row(9, stamp(1, 1), 900), 0, first);
-    assert_eq!(fetches.put(&first, at(0)), Put::Useless);
+    assert_eq!(fetches.put(&first, at(0)), InsertOutcome::Useless);
     let first = part(row(9, stamp(1, 2), 900), 0, &new[..FRAGMENT_BYTES]);
-    assert_eq!(fetches.put(&first, at(0)), Put::Taken);
+    assert_eq!(fetches.put(&first, at(0)), InsertOutcome::Taken);
 }
 
 #[test]
@@ -222,7 +226,7 @@ fn concurrent_fetches_are_limited() {
     let mut fetches = Fetches::default();
     let mut requested_at = |n: usize, len| {
         let begun = fetches.begin(row(n as u128, stamp(1, 1), len), member(1), false, at(0));
-        matches!(begun, Begin::Request(_))
+        matches!(begun, StartOutcome::Request(_))
     };
     assert_eq!((0..100).filter(|&n| requested_at(n, 16_000)).count(), MAX_LARGE_FETCHES);
     assert_eq!(

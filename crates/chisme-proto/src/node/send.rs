@@ -40,7 +40,7 @@ impl Node {
     }
 
     /// Sends a body to a member on its path, with a digest of what this node knows. If the path is unknown, the datagram
-    /// waits for it. The probe names the datagram, if the host of the member may refuse it.
+    /// waits for it. `probe` identifies the datagram, if the host of the member may refuse it.
     pub(super) fn send_to(
         &mut self,
         to: &Id,

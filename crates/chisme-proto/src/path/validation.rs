@@ -6,7 +6,7 @@
 //! suspect or down here.
 //!
 //! There are four occasions to probe. The path is unknown ([`search`](Paths::search)), or a probe got no answer there
-//! ([`probe_other_addresses`](Paths::ask_elsewhere)). Datagrams come from another address ([`check_source`](Paths::check_source)).
+//! ([`probe_other_addresses`](Paths::probe_other_addresses)). Datagrams come from another address ([`check_source`](Paths::check_source)).
 //! Or an address may work again that the member names before its path ([`try_better`](Paths::try_better)).
 
 use std::collections::{BTreeMap, VecDeque};

@@ -1,6 +1,6 @@
 //! Faults that scenarios and tests inject into a world.
 //!
-//! This module schedules when each fault begins, continues and ends. `ongoing` contains its effects, `interfaces` those
+//! This module schedules when each fault begins, continues and ends. `ongoing` contains its effects, `ongoing::subnets` those
 //! on subnets, and `attack` generates the datagrams of attackers.
 
 mod attack;

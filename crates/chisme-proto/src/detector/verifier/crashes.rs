@@ -47,7 +47,7 @@ impl Verifier {
         self.set_timer(cx);
     }
 
-    /// The lifeline to a member has ended, or could not be opened: this node probes whether the member is there.
+    /// The lifeline to a member has ended, or could not be opened, so this node probes the member.
     pub(crate) fn lifeline_ended(&mut self, id: &Id, was_open: bool, cx: &mut Context<'_>) {
         self.start_urgent_verification(*id, cx);
         if let Some(verification) = self.verifications.get_mut(&id.index) {

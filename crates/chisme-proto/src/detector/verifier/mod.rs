@@ -10,7 +10,7 @@
 //!
 //! Not everybody probes a suspect: `selection` says who does.
 //!
-//! One [`Verification`] stands for each member that this node probes or suspects. Some begin between the probes: a
+//! One [`Verification`] stands for each member that this node probes or suspects. Some begin between foca's probes: a
 //! lifeline has ended (`crashes`), another node holds the member down, or many others have failed.
 //!
 //! ```text
@@ -101,7 +101,7 @@ pub(crate) struct Verifier {
     active: usize,
     /// The timers of all verifications.
     due: BTreeSet<(Instant, Index)>,
-    /// The number of the last verification outside of the probes. foca numbers those, so the verifications of two members may have
+    /// The number of the last verification outside of foca's probes. foca numbers those, so the verifications of two members may have
     /// the same number.
     number: ProbeNumber,
     round_trips: RoundTrips,
@@ -161,7 +161,7 @@ impl Verifier {
         self.set_timer(cx);
     }
 
-    /// Probes a member outside of the probes. Returns false if it is being probed or there is no room.
+    /// Probes a member outside of foca's probes. Returns false if it is being probed or there is no room.
     fn start_verification(&mut self, id: Id, cx: &Context<'_>) -> bool {
         self.has_room() && self.begin(id, None, cx)
     }

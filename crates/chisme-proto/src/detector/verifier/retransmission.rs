@@ -140,7 +140,7 @@ impl Verifier {
         true
     }
 
-    /// Returns the relays that foca probes about the member that it probes.
+    /// Returns the relays that foca asks to probe its current target.
     pub(crate) fn choose_relays(&mut self, member: &Id, cx: &Context<'_>) -> Vec<Id> {
         match self.verifications.get_mut(&member.index) {
             Some(verification) if verification.id == *member => {
@@ -206,7 +206,7 @@ impl Verification {
         let settings = &cx.config.detector;
         let mut relays_from = self.begun + settings.probe_timeout;
         if self.is_by_foca {
-            // foca probes the first ones.
+            // foca asks the first relays.
             relays_from = relays_from + settings.ask_period;
         }
         let is_suspect = self.suspicion.is_some();
@@ -222,7 +222,7 @@ impl Verification {
         cx.counters.probes_repeated += 1;
         let Some(entry) = cx.members.exactly(&self.id) else { return };
         if entry.path().is_none() && self.accusation(cx).is_none() {
-            // The Echos that search the path probe the same. An accusation waits for the path.
+            // The Echos that search the path serve as probes. An accusation waits for the path.
             return cx.act(Action::FindPath(self.id));
         }
         let mut probe = None;

@@ -1,7 +1,7 @@
 //! Compares runs with the text files in this folder. Each file contains commands, and the datagrams and
 //! events that follow.
 //!
-//! After a change of the protocol, `CHISME_REWRITE=1 cargo test -p chisme-sim --test protocol conversations`
+//! After a change of the protocol, `CHISME_REWRITE=1 cargo test -p chisme-sim --test simulated conversations`
 //! writes the files again. Read the difference before you commit it.
 //!
 //! A file consists of blocks: commands, a line `----`, and the expected text up to the next empty line.

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use chisme_terminal::out;
 use serde::Serialize;
 
-use super::steps::{Silent, without};
+use super::steps::{OnUnresponsive, without};
 use super::warnings::{names, warn_of_silent};
 use crate::api::keys::KeyStep;
 use crate::api::status::KeyRow;
@@ -43,7 +43,7 @@ pub(crate) async fn list(client: &Client, json: bool) -> anyhow::Result<ExitCode
         }
     }
     for line in lines.values_mut() {
-        line.missing = without(&members, KeyStep::Accept, &line.key, Silent::Skipped);
+        line.missing = without(&members, KeyStep::Accept, &line.key, OnUnresponsive::Skipped);
     }
     for row in client.status().await?.keys {
         if let Some(line) = lines.get_mut(&row.key) {

@@ -7,7 +7,7 @@ use chisme::KeyId;
 use chisme_terminal::complain;
 
 use super::roster::Roster;
-use super::steps::{Silent, seal_until_saved, take_step, without};
+use super::steps::{OnUnresponsive, seal_until_saved, take_step, without};
 use super::warnings::{NEED_COOKIE, names, report_away};
 use crate::api::keys::KeyStep;
 use crate::client::connection::Client;
@@ -53,7 +53,7 @@ pub(crate) async fn revoke_others(
     let before = client.keys().await?;
     let own_keys = client.status().await?.keys;
     let key = own_keys.into_iter().find(|key| key.seals).context("the agent has no key")?.key;
-    let others = without(&before, KeyStep::Seal, &key, Silent::Skipped);
+    let others = without(&before, KeyStep::Seal, &key, OnUnresponsive::Skipped);
     if !others.is_empty() {
         // To send them the key would tell it to everybody who has theirs.
         bail!(
@@ -66,7 +66,7 @@ pub(crate) async fn revoke_others(
     warn_of_next_start(&unsaved);
     let members = roster.complete(client, members).await?;
     report_away(client, NEED_COOKIE).await?;
-    Ok(confirmed(&without(&members, KeyStep::Only, &key, Silent::Counted), members.len()))
+    Ok(confirmed(&without(&members, KeyStep::Only, &key, OnUnresponsive::Counted), members.len()))
 }
 
 fn warn_of_next_start(unsaved: &[String]) {

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::roster::{MISSING_ADVICE, Roster};
 use super::steps::{
-    RETRY_INTERVAL, Silent, expect_no_refusal, seal_until_saved, take_step, without,
+    OnUnresponsive, RETRY_INTERVAL, expect_no_refusal, seal_until_saved, take_step, without,
 };
 use super::warnings::{NEED_COOKIE, names, report_away, warn_of_silent, warn_of_unsaved};
 use crate::api::cookie_text::CookieText;
@@ -102,7 +102,7 @@ impl Rotation {
         let mut members = self.send_step(step).await?;
         let mut printed = String::new();
         loop {
-            let missing = without(&members, step, &self.key, Silent::Counted);
+            let missing = without(&members, step, &self.key, OnUnresponsive::Counted);
             let all = members.len();
             if missing.is_empty() {
                 out(&format!("{}: all {all} members {what}\n", self.key))?;

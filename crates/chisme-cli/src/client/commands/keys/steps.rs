@@ -49,7 +49,7 @@ pub(super) fn expect_no_refusal(
     key: &str,
     step: KeyStep,
 ) -> anyhow::Result<()> {
-    let refuse = without(members, step, key, Silent::Skipped);
+    let refuse = without(members, step, key, OnUnresponsive::Skipped);
     if refuse.is_empty() {
         return Ok(());
     }
@@ -61,7 +61,7 @@ pub(super) fn expect_no_refusal(
 
 /// How members count that have not answered.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Silent {
+pub(super) enum OnUnresponsive {
     /// As members that have not taken the step.
     Counted,
     /// Not at all, because they may have taken it.
@@ -73,13 +73,13 @@ pub(super) fn without(
     members: &[MemberKeysRow],
     step: KeyStep,
     key: &str,
-    silent: Silent,
+    silent: OnUnresponsive,
 ) -> Vec<String> {
     let mut found = Vec::new();
     for row in members {
         let lacks_it = match &row.keys {
             Some(keys) => !step.is_taken(keys, key),
-            None => silent == Silent::Counted,
+            None => silent == OnUnresponsive::Counted,
         };
         if lacks_it {
             found.push(row.name.clone());
