@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use chisme::seed::{Resolver, ResolverSettings};
 
-/// Set in the namespaces.
+/// Set in the namespaces, to the process id outside of them. Inside, each run has the same id.
 const INSIDE: &str = "CHISME_TEST_INSIDE";
 
 /// The address of the seeds in DNS.
@@ -107,7 +107,7 @@ fn seeds_are_found_whenever_getent_finds_them() {
             "glibc_parity::seeds_are_found_whenever_getent_finds_them",
             "--nocapture",
         ])
-        .env(INSIDE, "1")
+        .env(INSIDE, std::process::id().to_string())
         .stderr(Stdio::inherit())
         .output()
         .expect("started");
@@ -117,7 +117,8 @@ fn seeds_are_found_whenever_getent_finds_them() {
 }
 
 fn compare_all() {
-    let dir = std::env::temp_dir().join(format!("chisme-c-library-{}", std::process::id()));
+    let run_id = std::env::var(INSIDE).expect("the outer process has set it");
+    let dir = std::env::temp_dir().join(format!("chisme-glibc-parity-{run_id}"));
     std::fs::create_dir_all(&dir).expect("a directory");
     let resolv_conf = dir.join("resolv.conf");
     let hosts = dir.join("hosts");
