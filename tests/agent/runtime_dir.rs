@@ -66,12 +66,14 @@ fn agent_of_another_user(name: &str, dir: &Path) -> Agent {
 #[test]
 fn foreign_directory_blocks_neither_agent_nor_commands() {
     let Some(host) = Directories::new() else { return };
-    let _traps = ["tmp/chisme-0", "tmp/chisme-0-00"]
+    let traps = ["tmp/chisme-0", "tmp/chisme-0-00"]
         .map(|dir| agent_of_another_user("trap", &host.path(dir)));
     let nobody = host.status();
     assert!(nobody.status == Some(1) && nobody.stderr.contains("no agent runs here"), "{nobody}");
 
     let _agent = host.start_agent();
+    // The traps run as root. Unlike another user, they would create a directory of root in place of the one that goes.
+    drop(traps);
     // The agent stays in reach when the other user gives the name up.
     fs::rename(host.path("tmp/chisme-0"), host.path("tmp/other")).expect("it is there");
     assert!(host.status().expect_success().contains("own@"));
