@@ -100,6 +100,13 @@ fn own_scenarios_are_found_in_flat_and_nested_folders() {
 }
 
 #[test]
+fn unrelated_folder_on_disk_hides_no_folder_of_the_list() {
+    let own = Workspace::with(&["my/a/listed", "a/unrelated"]);
+    assert_eq!(own.ran("a --dir my"), ["listed"]);
+    assert_eq!(own.ran("./a --dir my"), ["unrelated"]);
+}
+
+#[test]
 fn ambiguous_name_is_an_error_that_lists_the_paths() {
     let own = Workspace::with(&["my/a/x", "my/b/x", "my/y", "my/a/y"]);
     own.sim("run x --dir my").expect_refused(&["\"x\"", "a/x, b/x"]);

@@ -69,10 +69,10 @@ pub(crate) fn play(args: &PlayArgs) -> anyhow::Result<ExitCode> {
         complain(&format!("left out: {error}"));
     }
     let mut all = BTreeMap::new();
-    for Listed { folder, scenario } in others {
+    for Listed { scenario, .. } in others {
         if all.contains_key(&scenario.name) {
             complain(&format!(
-                "left out: {folder}/{}: another scenario has this name",
+                "several scenarios are called {:?}: the page offers only one of them",
                 scenario.name
             ));
             continue;

@@ -2,8 +2,8 @@
 //!
 //! 1. a file
 //! 2. a scenario of the catalog: `partitions/bridge`, or `bridge` if only one scenario has that name
-//! 3. a folder on disk that contains scenarios
-//! 4. a folder of the catalog
+//! 3. a folder of the catalog
+//! 4. a folder on disk that contains scenarios
 //!
 //! A word that ends with `/` always stands for a folder.
 
@@ -75,14 +75,15 @@ pub(super) fn select_folder(
     dir: Option<&Path>,
     catalog: Catalog,
 ) -> Result<Selection, UsageError> {
+    // The catalog comes first: a user's project may have an unrelated folder `dns` or `data`.
+    let folder = word.trim_end_matches('/');
+    if catalog.folders().contains(folder) {
+        return Ok(Selection::CatalogFolder(catalog.below(folder)));
+    }
     let path = Path::new(word);
     let on_disk = if path.is_dir() { Catalog::scan(path) } else { Catalog::default() };
     if !on_disk.entries.is_empty() {
         return Ok(Selection::DiskFolder(on_disk));
-    }
-    let folder = word.trim_end_matches('/');
-    if catalog.folders().contains(folder) {
-        return Ok(Selection::CatalogFolder(catalog.below(folder)));
     }
     if let Some(skipped) = on_disk.skipped.first() {
         return Err(UsageError::new(skipped.reason.clone()));
