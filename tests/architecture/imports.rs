@@ -1,0 +1,256 @@
+//! Finds out which modules of a crate import each other.
+//!
+//! An import counts for the module that defines the item, so a re-export hides no dependency.
+//! Code under `#[cfg(test)]` is left out. Method calls are not seen, because that needs types.
+
+use std::collections::BTreeMap;
+use std::mem;
+use std::path::Path;
+
+use proc_macro2::{TokenStream, TokenTree};
+use syn::visit::{self, Visit};
+use syn::{Attribute, Item, ItemMod, UseTree};
+
+use crate::read;
+
+/// The segments of a path, such as `["crate", "wire", "Body"]`.
+type Segments = Vec<String>;
+
+/// A module, or one of its descendants, uses a sibling module or one of that sibling's descendants.
+#[derive(Debug)]
+pub(crate) struct Import {
+    /// The path of the module that contains both siblings. It is empty for the crate root.
+    pub(crate) parent: String,
+    pub(crate) from: String,
+    pub(crate) to: String,
+    /// The import in full, for the message of a failure.
+    pub(crate) evidence: String,
+}
+
+/// Returns the imports between sibling modules, at every depth, of the crate with this root file.
+///
+/// A module and its own descendants form one unit, and may use each other.
+pub(crate) fn between_siblings(root: &Path) -> Vec<Import> {
+    let mut tree = Tree::default();
+    let folder = root.parent().expect("a file is in a folder");
+    tree.add(Vec::new(), &parse(root), folder);
+    tree.imports()
+}
+
+fn parse(file: &Path) -> Vec<Item> {
+    let parsed = syn::parse_file(&read(file));
+    parsed.unwrap_or_else(|error| panic!("{}: {error}", file.display())).items
+}
+
+/// The modules of a crate, by their path from the crate root.
+#[derive(Default)]
+struct Tree {
+    modules: BTreeMap<Segments, Module>,
+}
+
+#[derive(Default)]
+struct Module {
+    /// What each name that a `use` brings into scope stands for.
+    aliases: BTreeMap<String, Segments>,
+    /// All paths in the module's code, as they are written.
+    paths: Vec<Segments>,
+}
+
+impl Tree {
+    /// Adds a module and its descendants, whose files are in `folder`.
+    fn add(&mut self, path: Segments, items: &[Item], folder: &Path) {
+        let mut module = Module::default();
+        for item in items {
+            match item {
+                Item::Mod(child) => self.add_child(&path, child, folder),
+                item => module.visit_item(item),
+            }
+        }
+        self.modules.insert(path, module);
+    }
+
+    fn add_child(&mut self, parent: &[String], child: &ItemMod, folder: &Path) {
+        if is_for_tests(&child.attrs) {
+            return;
+        }
+        let name = child.ident.to_string();
+        let folder = folder.join(&name);
+        let path = [parent, &[name]].concat();
+        if let Some((_, items)) = &child.content {
+            return self.add(path, items, &folder);
+        }
+        let mut file = folder.join("mod.rs");
+        if !file.exists() {
+            file = folder.with_extension("rs");
+        }
+        self.add(path, &parse(&file), &folder);
+    }
+
+    fn imports(&self) -> Vec<Import> {
+        let mut imports = Vec::new();
+        for (user, module) in &self.modules {
+            for path in &module.paths {
+                let owner = self.resolve(user, path);
+                let shared = user.iter().zip(&owner).take_while(|(a, b)| a == b).count();
+                let (Some(from), Some(to)) = (user.get(shared), owner.get(shared)) else {
+                    continue;
+                };
+                imports.push(Import {
+                    parent: user[..shared].join("::"),
+                    from: from.clone(),
+                    to: to.clone(),
+                    evidence: format!("{} uses {}", user.join("::"), path.join("::")),
+                });
+            }
+        }
+        imports
+    }
+
+    /// Returns the module that defines what `path` names in `scope`.
+    ///
+    /// For an item of another crate, that is the module which has imported it.
+    fn resolve(&self, scope: &[String], path: &[String]) -> Segments {
+        let Some((first, rest)) = path.split_first() else {
+            return scope.to_vec();
+        };
+        match first.as_str() {
+            "crate" => return self.resolve(&[], rest),
+            "self" => return self.resolve(scope, rest),
+            "super" => return self.resolve(&scope[..scope.len() - 1], rest),
+            _ => {}
+        }
+        let child = [scope, std::slice::from_ref(first)].concat();
+        if self.modules.contains_key(&child) {
+            return self.resolve(&child, rest);
+        }
+        match self.modules[scope].aliases.get(first) {
+            // `use anyhow::anyhow` would stand for itself.
+            Some(target) if target[0] != *first => self.resolve(scope, &[target, rest].concat()),
+            _ => scope.to_vec(),
+        }
+    }
+}
+
+impl Module {
+    /// Adds the paths in the arguments of a macro, which may have any syntax.
+    fn add_paths_in(&mut self, tokens: TokenStream) {
+        let mut path = Segments::new();
+        let mut colons = 0;
+        for token in tokens {
+            match token {
+                TokenTree::Punct(punct) if punct.as_char() == ':' => {
+                    colons += 1;
+                    continue;
+                }
+                TokenTree::Ident(name) if colons == 2 => path.push(name.to_string()),
+                TokenTree::Ident(name) => {
+                    self.add_path(mem::replace(&mut path, vec![name.to_string()]))
+                }
+                TokenTree::Group(group) => self.add_paths_in(group.stream()),
+                _ => self.add_path(mem::take(&mut path)),
+            }
+            colons = 0;
+        }
+        self.add_path(path);
+    }
+
+    fn add_path(&mut self, path: Segments) {
+        // A single name is local, or a `use` has already counted it.
+        if path.len() > 1 {
+            self.paths.push(path);
+        }
+    }
+
+    fn add_use(&mut self, prefix: &[String], tree: &UseTree) {
+        let join = |name: &syn::Ident| [prefix, &[name.to_string()]].concat();
+        match tree {
+            UseTree::Path(path) => self.add_use(&join(&path.ident), &path.tree),
+            UseTree::Group(group) => group.items.iter().for_each(|item| self.add_use(prefix, item)),
+            UseTree::Glob(_) => self.paths.push(prefix.to_vec()),
+            UseTree::Name(name) if name.ident == "self" => {
+                self.aliases.insert(prefix[prefix.len() - 1].clone(), prefix.to_vec());
+                self.paths.push(prefix.to_vec());
+            }
+            UseTree::Name(name) => {
+                self.aliases.insert(name.ident.to_string(), join(&name.ident));
+                self.paths.push(join(&name.ident));
+            }
+            UseTree::Rename(rename) => {
+                self.aliases.insert(rename.rename.to_string(), join(&rename.ident));
+                self.paths.push(join(&rename.ident));
+            }
+        }
+    }
+}
+
+impl Visit<'_> for Module {
+    fn visit_item_use(&mut self, item: &syn::ItemUse) {
+        if !is_for_tests(&item.attrs) {
+            self.add_use(&[], &item.tree);
+        }
+    }
+
+    fn visit_path(&mut self, path: &syn::Path) {
+        self.add_path(path.segments.iter().map(|part| part.ident.to_string()).collect());
+        visit::visit_path(self, path);
+    }
+
+    /// Reads paths in the strings of attributes, such as `#[serde(with = "crate::duration")]`.
+    fn visit_meta_list(&mut self, list: &syn::MetaList) {
+        for text in list.tokens.to_string().split('"') {
+            if text.starts_with("crate::") || text.starts_with("super::") {
+                self.paths.push(text.split("::").map(str::to_owned).collect());
+            }
+        }
+    }
+
+    /// `pub(in crate::wire)` imports nothing.
+    fn visit_visibility(&mut self, _: &syn::Visibility) {}
+
+    fn visit_macro(&mut self, call: &syn::Macro) {
+        self.visit_path(&call.path);
+        self.add_paths_in(call.tokens.clone());
+    }
+}
+
+fn is_for_tests(attributes: &[Attribute]) -> bool {
+    attributes.iter().any(|attribute| {
+        let condition = attribute.parse_args::<syn::Ident>();
+        attribute.path().is_ident("cfg") && condition.is_ok_and(|name| name == "test")
+    })
+}
+
+#[test]
+fn an_import_counts_for_the_module_that_defines_the_item() {
+    let source = r#"
+        pub use store::Entry;
+        mod store {
+            pub use entry::Entry as Entry;
+            mod entry { pub struct Entry; }
+            mod index { use super::Entry; }
+        }
+        mod by_reexport { use crate::Entry; }
+        mod by_nested_list { use crate::{store::{self, Entry}}; }
+        mod by_path { fn f() { let _ = super::store::Entry; } }
+        mod in_attribute { #[serde(into = "crate::store::Entry")] struct Row; }
+        mod in_macro { fn f() { warn!(%name, entry = ?crate::store::Entry); } }
+        mod unrelated { use anyhow::anyhow; #[cfg(test)] mod tests { use crate::Entry; } }
+    "#;
+    let mut tree = Tree::default();
+    tree.add(Vec::new(), &syn::parse_file(source).expect("it is Rust").items, Path::new(""));
+
+    let mut found = Vec::new();
+    for import in tree.imports() {
+        found.push(format!("{}: {} -> {}", import.parent, import.from, import.to));
+    }
+    found.dedup();
+    let expected = [
+        ": by_nested_list -> store",
+        ": by_path -> store",
+        ": by_reexport -> store",
+        ": in_attribute -> store",
+        ": in_macro -> store",
+        "store: index -> entry",
+    ];
+    assert_eq!(found, expected);
+}

@@ -1,0 +1,52 @@
+//! Checks the structure of the source code: layers, import cycles, and files that are never compiled.
+//!
+//! These tests only read files, so `cargo test -p chisme-architecture` takes seconds.
+
+mod cycles;
+mod imports;
+mod layers;
+mod orphans;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// Returns the root of the repository. Cargo runs tests in the folder of their package.
+fn repository() -> &'static Path {
+    Path::new("../..")
+}
+
+/// Returns the files and folders in `folder`, sorted by name.
+fn entries(folder: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(folder).expect("the folder can be listed");
+    let mut paths: Vec<_> = entries.map(|entry| entry.expect("it can be listed").path()).collect();
+    paths.sort();
+    paths
+}
+
+/// Returns the name and the root file of each crate in `crates/`.
+fn crates() -> Vec<(String, PathBuf)> {
+    let mut crates = Vec::new();
+    for folder in entries(&repository().join("crates")) {
+        let roots = [folder.join("src/lib.rs"), folder.join("src/main.rs")];
+        if let Some(root) = roots.into_iter().find(|root| root.exists()) {
+            let name = folder.file_name().expect("a folder has a name");
+            crates.push((name.to_string_lossy().into_owned(), root));
+        }
+    }
+    assert!(!crates.is_empty(), "no crate was found");
+    crates
+}
+
+fn read(file: &Path) -> String {
+    fs::read_to_string(file).unwrap_or_else(|error| panic!("{}: {error}", file.display()))
+}
+
+/// Returns the name in a line such as `pub mod seed;`.
+fn declared_module(line: &str) -> Option<&str> {
+    let (visibility, rest) = line.split_once("mod ")?;
+    if !visibility.is_empty() && !visibility.starts_with("pub") {
+        return None;
+    }
+    let (name, _comment) = rest.split_once(';')?;
+    Some(name)
+}
