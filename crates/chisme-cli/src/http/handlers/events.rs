@@ -25,6 +25,7 @@ pub(super) const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
     ),
     responses(
         (status = 200, description = "Each event has an id, a kind, and an Event as data", body = crate::api::events::EventLine, content_type = "text/event-stream"),
+        crate::http::openapi::responses::BadQuery,
     ),
 ))]
 pub(crate) async fn events(

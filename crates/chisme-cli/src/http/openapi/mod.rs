@@ -66,9 +66,24 @@ use crate::api::problem::Problem;
 )]
 struct Api;
 
+/// Returns the description without tags and operation ids. utoipa takes these from the names of modules and functions,
+/// so a rename would change the clients that users generate.
+fn description() -> utoipa::openapi::OpenApi {
+    let mut description = Api::openapi();
+    for path in description.paths.paths.values_mut() {
+        let methods =
+            [&mut path.get, &mut path.put, &mut path.post, &mut path.patch, &mut path.delete];
+        for operation in methods.into_iter().flatten() {
+            operation.tags = None;
+            operation.operation_id = None;
+        }
+    }
+    description
+}
+
 #[test]
 fn committed_file_is_up_to_date() {
-    let generated = Api::openapi().to_pretty_json().expect("JSON") + "\n";
+    let generated = description().to_pretty_json().expect("JSON") + "\n";
     if std::env::var_os("CHISME_REWRITE").is_some() {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/src/http/openapi.json");
         std::fs::write(path, generated).expect("written");
