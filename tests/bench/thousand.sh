@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Real agents in a large number, all started at once on this machine: when every view is complete, when all know
 # that one was killed, and what each costs at rest: processor time, memory and bytes.
-# thousand.sh [NODES], by default 1000. SEEDS=1: how many of them are seeds. PATIENCE=120: seconds to wait until all views are complete.
+# thousand.sh [NODES], by default 1000. SEEDS=1: how many of them are seeds. JOIN_TIMEOUT=120: seconds to wait until all views are complete.
 . "$(dirname "$0")/lib.sh"
 
 n=${1:-1000}
@@ -23,7 +23,7 @@ begin=$(now)
 for ((i = 1; i <= n; i++)); do start "$i" --connect "$net.$((i <= seeds ? 1 : i % seeds + 1)):4747"; done
 started=$(now)
 report "$n agents started within" "$(ms $((started - begin)))" ms -
-complete "$n" "${PATIENCE:-120}"
+complete "$n" "${JOIN_TIMEOUT:-120}"
 last=$(for ((i = 1; i <= n; i++)); do sed -n '$s/.*"t":\([0-9]*\).*/\1/p' "$work/$i"; done | sort -n | tail -1)
 report "every view is complete, from the first start" "$(ms $((last - begin)))" ms "<= 60000 ms"
 report "processor time until then, for each agent" "$(($(cpu) / n))" ms -

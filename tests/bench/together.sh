@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # N agents started together with one seed: how long after the last start every view is complete.
-# together.sh [NODES [RUNS]], by default 32 and 10. All of them share this machine's processors. PATIENCE=60: seconds to wait.
+# together.sh [NODES [RUNS]], by default 32 and 10. All of them share this machine's processors. JOIN_TIMEOUT=60: seconds to wait.
 # LOSS=1: one datagram in a hundred is lost, in a network namespace of its own (root, ip and nft). SERF=no: without serf.
 . "$(dirname "$0")/lib.sh"
 if [ -n "${LOSS:-}" ]; then
@@ -17,7 +17,7 @@ chisme_start() { start "$1" --connect "$net.1:4747"; }
 # When the last view became complete.
 chisme_whole() {
     local i
-    complete "$n" "${PATIENCE:-60}"
+    complete "$n" "${JOIN_TIMEOUT:-60}"
     for ((i = 1; i <= n; i++)); do sed -n '$s/.*"t":\([0-9]*\).*/\1/p' "$work/$i"; done | sort -n | tail -1
 }
 serf_whole() { serf_joins "1-$n" "$n" 0 240; }

@@ -10,7 +10,7 @@ use anyhow::Context;
 use chisme::{Cluster, Cookie, Event, Received};
 use tokio::sync::mpsc;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const RUN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What all nodes have received: the text, or none for a `Missed`.
 struct Arrivals {
@@ -72,7 +72,7 @@ async fn main() -> anyhow::Result<()> {
         clusters.push(cluster);
     }
     for cluster in &clusters {
-        cluster.wait_for_members(nodes, PATIENCE).await?;
+        cluster.wait_for_members(nodes, RUN_TIMEOUT).await?;
     }
     tokio::time::sleep(Duration::from_secs(12)).await;
     let (count_down, mut downs) = mpsc::unbounded_channel();
@@ -94,7 +94,7 @@ async fn main() -> anyhow::Result<()> {
         let begun = Instant::now();
         let cluster = clusters[n % nodes].clone();
         tokio::spawn(async move { cluster.publish("t", format!("single {n}")).await });
-        let last = arrivals.take(1, begun + PATIENCE).await.context("nothing has arrived")?;
+        let last = arrivals.take(1, begun + RUN_TIMEOUT).await.context("nothing has arrived")?;
         times.push(last - begun);
         arrivals.clear();
         tokio::time::sleep(Duration::from_millis(50)).await;

@@ -40,7 +40,7 @@ pub(super) struct Repetition {
 
 /// The kinds of faults.
 ///
-/// To add one, add a variant, its words in `parts`, its ranges in `validate.rs`, its effect in `faults/ongoing.rs` (or in
+/// To add one, add a variant, its words in `parts`, its ranges in `validate.rs`, its effect in `faults/ongoing/mod.rs` (or in
 /// `faults/mod.rs`, if it affects one node after another), and a section in SCENARIOS.md. Tests ask for the rest. What only changes
 /// links is a setting of `Link`.
 #[expect(missing_docs, reason = "the variant explains its fields")]
