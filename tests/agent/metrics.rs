@@ -34,8 +34,17 @@ fn metrics_suit_prometheus_and_dashboard() {
         };
         asked.iter().all(has)
     });
-    let none_down = "chisme_member_events_total{event=\"down\"} 0\n";
-    assert!(api.get("/metrics").body.contains(none_down), "Prometheus has to see the first one");
+    // Prometheus sees the first Down only if its series began with 0.
+    let text = api.get("/metrics").body;
+    for reason in ["no_response", "process_exited", "frozen", "restarted"] {
+        for detected_by in ["self", "peer"] {
+            let labels = format!(r#"event="down",reason="{reason}",detected_by="{detected_by}""#);
+            assert!(
+                text.contains(&format!("chisme_member_events_total{{{labels}}} 0\n")),
+                "{text}"
+            );
+        }
+    }
     let Some(promtool) = needs::tool("promtool") else { return };
     let metrics = NamedTempFile::new().expect("made");
     std::fs::write(metrics.path(), api.get("/metrics").body).expect("written");

@@ -30,7 +30,11 @@ fn page_shows_a_partition_while_it_lasts() {
     net.partition(&[1], &[2, 3]);
     let is_marked = |browser: &mut Browser| has_alert(browser, "no member answers this node");
     until("the page marks it", || is_marked(&mut browser));
-    browser.expect("n2@chisme.test is down");
+    browser.expect("n2@chisme.test is down: no response for ");
+    until("the table says why", || {
+        let members = browser.ask("document.getElementById('members').textContent");
+        members.as_str().expect("text").contains("down no response for ")
+    });
     net.heal();
     browser.expect("a member answers this node again");
     until("the mark is gone", || !is_marked(&mut browser));

@@ -39,6 +39,7 @@ fn demo_shows_a_table_and_a_result_for_each_step() {
         let row = table.lines().nth(1).expect("a row after the header");
         assert!(row.split_whitespace().eq(first_row.split(' ')), "{title}\n{table}");
     }
+    assert!(output.contains("(reason: process_exited)."), "{output}");
     assert!(summary.contains("to detect a crash"), "{summary}");
 }
 

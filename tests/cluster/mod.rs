@@ -5,6 +5,7 @@ mod clock_skew;
 mod connect;
 mod crash;
 mod dns_seed_faults;
+mod down_reasons;
 mod fixtures;
 mod freeze;
 mod leave;

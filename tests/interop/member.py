@@ -28,19 +28,24 @@ from dataclasses import dataclass, replace
 
 # Kinds of datagrams, and types of sections.
 HELLO, HELLO_ACK, PROOF, WELCOME, REFUSED, SWIM, ECHO, ECHO_REPLY, LEAVING, LEAVING_ACK, INTRODUCE = range(1, 12)
-MESSAGE, SYNC = 15, 0x40
+MESSAGE, PROBE, PROBE_ACK, RELAY, UPDATES = range(15, 20)
+SYNC = 0x40
 S_SENDER, S_BODY, S_DIGEST, S_PADDING = range(1, 5)
 # Bodies of kind Sync.
 DIGEST, BUCKETS, PAGE, NEXT = range(4)
-# Messages in a Swim section.
+# Messages in a foca packet, which is the body of kind Swim.
 PING, ACK, PING_REQ, INDIRECT_PING, INDIRECT_ACK, FORWARDED_ACK, GOSSIP = range(7)
+# The two legs through a relay, and the kinds that a relay carries, in the order of their numbers there.
+TO, FROM = range(2)
+RELAYED = SWIM, PROBE, PROBE_ACK
 # Bodies of kind Message.
 NEW, REPEATED, RECEIVED, MISSING, STREAMS, COMPARE, ASK_LATEST, LATEST = range(8)
 
-ALIVE, SUSPECT, DOWN, CRASHED, FORGOTTEN, LEFT = range(6)
+ALIVE, SUSPECT, DOWN, FORGOTTEN, LEFT = range(5)
+NO_RESPONSE, PROCESS_EXITED, FROZEN, RESTARTED = range(4)  # why a member is down
 LAST_INCARNATION = 2**16 - 257
 ENVELOPE = struct.Struct(">BB4sQQQ")  # version, kind, key id, sender, receiver, sequence number
-TAG, MAX_DATAGRAM, PADDED = 16, 1232, 448
+TAG, MAX_DATAGRAM, PADDED, MAX_PACKET = 16, 1232, 448, 360
 VERSIONS = bytes([1, 1])
 WINDOW, MAX_JUMP = 1024, 2**20    # replay protection
 MAX_MEMBERS, MAX_HELLOS = 65536, 16384
@@ -162,19 +167,49 @@ class Reader:
         member = Member(self.name(), self.endpoints(), self.u64(), self.number(16), self.byte())
         if member.status > LEFT or member.endpoints == (None, None):
             raise ValueError("bad update")
+        if member.status == DOWN:
+            reason, _silence, _reporter = self.byte(), self.number(32), self.option(self.name)
+            if reason > RESTARTED:
+                raise ValueError("bad reason")
         return member
 
-    def swim(self):
+    def count(self):
+        return int.from_bytes(self.take(2), "big")
+
+    def incarnation(self):
+        incarnation = self.number(16)
+        if incarnation > LAST_INCARNATION:
+            raise ValueError("bad incarnation")
+        return incarnation
+
+    def status(self):
+        short_id, incarnation, state = self.take(8), self.incarnation(), self.byte()
+        if state > SUSPECT:
+            raise ValueError("bad status")
+        return short_id, incarnation, state
+
+    def packet(self):
+        """A packet of foca, which fills the reader."""
         message = self.byte()
-        about = number = None
-        if PING_REQ <= message <= FORWARDED_ACK:
-            about = self.hash(), self.u64()
-        if message <= FORWARDED_ACK:
-            number = self.byte()
-        elif message != GOSSIP:
-            raise ValueError("unknown message")
-        count = int.from_bytes(self.take(2), "big") if self.rest() else 0
-        return message, about, number, [self.update() for _ in range(count)]
+        if message > GOSSIP or len(self.data) > MAX_PACKET:
+            raise ValueError("bad packet")
+        other = self.take(8) if PING_REQ <= message <= FORWARDED_ACK else None
+        number = self.take(1) if message != GOSSIP else None
+        packet = Packet(message, other, number, self.take(8), self.incarnation(), self.take(8),
+                        [self.status() for _ in range(self.count())])
+        if self.rest():
+            raise ValueError("the packet is too long")
+        return packet
+
+    def relay(self):
+        """Returns the leg, the short id of the other end, and the message: its bytes, its kind and its body."""
+        leg, other, start = self.number(32), self.take(8), self.at
+        variant = self.number(32)
+        if leg > FROM or variant >= len(RELAYED):
+            raise ValueError("bad relay")
+        kind = RELAYED[variant]
+        body = Reader(self.take(self.number(16))).packet() if kind == SWIM else READ[kind](self)
+        return leg, other, self.data[start:self.at], kind, body
 
     def row(self):
         member = self.update()
@@ -248,12 +283,18 @@ READ = {
     HELLO: lambda r: (r.take(2), r.number(64), r.address(), r.option(r.name), r.number(64)),
     # nonce, versions, address of the caller, challenge, newer session, port
     HELLO_ACK: lambda r: (r.number(64), r.take(2), r.address(), r.hash(), r.option(r.u64),
-                      r.option(lambda: r.number(16)), r.option(r.address)),
+                      r.option(lambda: r.number(16))),
     # nonce, challenge, versions, address dialled
     PROOF: lambda r: (r.number(64), r.hash(), r.take(2), r.address()),
     WELCOME: lambda r: r.number(64),
     REFUSED: lambda r: (r.number(64), r.hash(), r.byte(), r.take(2), r.option(r.address)),
-    SWIM: Reader.swim,
+    SWIM: Reader.packet,
+    # token, incarnation that is suspect or down
+    PROBE: lambda r: (r.take(4), r.option(lambda: r.number(16))),
+    # token, incarnation of the member that answers
+    PROBE_ACK: lambda r: (r.take(4), r.number(16)),
+    RELAY: Reader.relay,
+    UPDATES: lambda r: [r.update() for _ in range(r.count())],
     # token, address to which it goes, incarnation that is suspect or down
     ECHO: lambda r: (r.number(64), r.option(r.address), r.option(lambda: r.number(16))),
     LEAVING: lambda r: None,
@@ -330,7 +371,7 @@ def short_digests(rows, fineness, salt):
 
 
 def about(name_hash, session):
-    """The target or origin of a relayed probe, or the key of a stream."""
+    """The key of a stream."""
     return name_hash + u64(session)
 
 
@@ -348,6 +389,11 @@ class Member:
         self.hash = hash_of(self.name)
 
     @property
+    def short_id(self):
+        """How foca packets and relays name this process."""
+        return self.hash[:4] + ((self.session ^ self.session >> 32) & 0xFFFFFFFF).to_bytes(4, "big")
+
+    @property
     def up(self):
         return self.status <= SUSPECT
 
@@ -357,8 +403,21 @@ class Member:
         return (self.status == LEFT, self.incarnation, min(self.status, DOWN))
 
     def encode(self):
+        """This member sends no Down, which would need a cause."""
         return (text(self.name) + endpoints(self.endpoints) + u64(self.session) + varint(self.incarnation)
                 + bytes([self.status]))
+
+
+@dataclass(frozen=True)
+class Packet:
+    """A packet of foca. It names members by their short ids."""
+    message: int
+    other: bytes    # the target or the origin of an indirect probe
+    number: bytes   # of the probe
+    author: bytes
+    incarnation: int
+    receiver: bytes
+    statuses: list  # short id, incarnation, ALIVE or SUSPECT
 
 
 @dataclass(frozen=True)
@@ -688,9 +747,9 @@ class Node:
         self.hello_tags = OrderedDict()  # of Hellos already answered
         self.secret = secrets.token_bytes(32)  # for challenges
         self.dials = {}              # nonce -> address, time, kind sent last
-        self.announce = 0            # how many more datagrams tell that this node is alive
         self.changed = self.compared = self.next_tick = self.heard = time.monotonic()
-        self.probed, self.probe_number, self.probe_end = None, 0, 0.0
+        self.probed, self.token, self.probe_end = None, bytes(4), 0.0
+        self.told_down = 0.0         # when a member that is down was last told so
         self.stopping = self.leaving = False
         self.acknowledged = set()    # who acknowledged Leaving
         self.messages = Messages(self, messages)
@@ -720,19 +779,24 @@ class Node:
         except OSError as error:
             self.log("send:", error)
 
-    def swim(self, to, address, message, updates=()):
-        """Sends a Swim datagram. It tells the receiver if this node holds it suspect or down."""
-        updates = list(updates)
-        known = self.members.get(to.name)
-        if known and known.session == to.session and known.status != ALIVE:
-            updates.append(known)
-        if self.announce:
-            self.announce -= 1
-            updates.append(self.me)
-        payload = message
-        if updates:
-            payload += struct.pack(">H", len(updates)) + b"".join(m.encode() for m in updates)
-        self.send(SWIM, payload, to.session, address)
+    def send_to(self, member, kind, body, relay=None):
+        """Sends a datagram to the address of a member, because a probe may come from a socket that reads no answer."""
+        if relay:
+            length = varint(len(body)) if kind == SWIM else b""
+            body = bytes([TO]) + member.short_id + bytes([RELAYED.index(kind)]) + length + body
+            member, kind = relay, RELAY
+        self.send(kind, body, member.session, member.endpoints[0])
+
+    def swim(self, to, message, relay=None):
+        """Sends a foca packet without statuses. Its header spreads the incarnation of this node."""
+        packet = message + self.me.short_id + varint(self.me.incarnation) + to.short_id + bytes(2)
+        self.send_to(to, SWIM, packet, relay)
+
+    def probe(self, member):
+        """Sends a Probe. It tells the member if this node holds it suspect or down."""
+        known = self.members.get(member.name, member)
+        to_exceed = {ALIVE: None, LEFT: varint(0xFFFF)}.get(known.status, varint(known.incarnation))
+        self.send_to(known, PROBE, self.token + option(to_exceed))
 
     def dial(self, address):
         """Begins a handshake, at most once a second with each address."""
@@ -752,6 +816,9 @@ class Node:
 
     def by_hash(self, name_hash):
         return next((m for m in self.members.values() if m.hash == name_hash), None)
+
+    def by_short_id(self, short_id):
+        return next((m for m in self.members.values() if m.short_id == short_id), None)
 
     def store(self, new):
         """Puts a member into the table, and reports what changes for the user."""
@@ -799,11 +866,9 @@ class Node:
     def refute(self, incarnation):
         if incarnation >= LAST_INCARNATION:  # no member would believe this session
             self.start_session(self.me.session)
-            self.announce = 10
             self.dial(self.seed)
         elif incarnation >= self.me.incarnation:
             self.me.incarnation = incarnation + 1
-            self.announce = 10
             print("refuted", self.me.incarnation, flush=True)
 
     # ------------------------------------------------------------ receiving
@@ -886,8 +951,14 @@ class Node:
             if nonce in self.dials:  # it stays there, so that the next attempt waits
                 self.dials[nonce] = *self.dials[nonce][:2], REFUSED
                 print(f"refused by {peer.name}: code {body[2]}", file=sys.stderr, flush=True)
-        elif kind == SWIM:
-            self.on_swim(peer, source, body)
+        elif kind in RELAYED:
+            self.admit(peer)
+            self.on_detector(kind, body, peer.short_id, None)
+        elif kind == RELAY:
+            self.admit(peer)
+            self.on_relay(peer, *body)
+        elif kind == UPDATES:
+            self.on_updates(peer, body)
         elif kind == ECHO:
             token, _to, suspected = body
             if suspected is not None:
@@ -900,7 +971,7 @@ class Node:
             self.acknowledged.add(peer.name)
         elif kind == INTRODUCE:
             self.dial(body[1][0])
-        elif kind == MESSAGE and self.admit(peer, source):
+        elif kind == MESSAGE and self.admit(peer):
             self.messages.receive(peer, body)
         elif kind == SYNC:
             self.on_sync(peer, source, body)
@@ -916,10 +987,10 @@ class Node:
         known = self.members.get(peer.name)
         over = known.session if known and not known.up and known.session > peer.session else None
         self.send(HELLO_ACK, varint(hello[1]) + VERSIONS + address_enum(source)
-                  + self.challenge(peer, source) + option(over and u64(over)) + option(None) + option(None), peer.session, source)
+                  + self.challenge(peer, source) + option(over and u64(over)) + option(None), peer.session, source)
 
     def on_hello_ack(self, peer, source, ack):
-        nonce, _, _, challenge, newer, _, _ = ack
+        nonce, _, _, challenge, newer, _ = ack
         address, started, _ = self.dials.pop(nonce)
         if newer and newer > self.me.session:
             self.start_session(newer)
@@ -935,47 +1006,79 @@ class Node:
             return self.send(REFUSED, varint(nonce) + bytes(16) + b"\3" + VERSIONS
                              + option(address_enum(self.me.endpoints[0])), peer.session, source)
         self.send(WELCOME, varint(nonce), peer.session, source)
-        self.admit(peer, source)
+        self.admit(peer)
 
     def on_welcome(self, peer, source, nonce):
-        if self.dials.pop(nonce, (0, 0, 0))[2] == PROOF and self.admit(peer, source):
+        if self.dials.pop(nonce, (0, 0, 0))[2] == PROOF and self.admit(peer):
             self.send_buckets(peer, source)
 
-    def admit(self, peer, source):
+    def admit(self, peer):
         """Takes the sender of a datagram for alive. If it is down here, tells it so, and returns False."""
         self.apply(peer, peer)
         known = self.members.get(peer.name)
         if known and known.session == peer.session and not known.up:
-            self.swim(peer, source, bytes([PING, 0]))
+            # Two members that hold each other down would otherwise probe each other without a pause.
+            if time.monotonic() - self.told_down >= TICK:
+                self.told_down = time.monotonic()
+                self.probe(known)
             return False
         return True
 
     # ------------------------------------------------------------ failure detection
 
-    def on_swim(self, peer, source, swim):
-        message, who, number, updates = swim
+    def on_updates(self, peer, updates):
         for update in updates:
             if update.name == self.me.name:
                 self.apply_to_me(update)
-        if not self.admit(peer, source):
+        if self.admit(peer):
+            for update in updates:
+                self.apply(update, peer)
+
+    def on_relay(self, peer, leg, other, message, kind, body):
+        if leg == FROM:
+            self.on_detector(kind, body, other, peer)
+        elif target := self.by_short_id(other):
+            self.send_to(target, RELAY, bytes([FROM]) + peer.short_id + message)
+
+    def on_detector(self, kind, body, short_id, relay):
+        """Handles a foca packet, a Probe or a ProbeAck. The answer goes back through the relay, if there is one."""
+        author = self.by_short_id(short_id)
+        if not author:
             return
-        for update in updates:
-            self.apply(update, peer)
-        last = bytes([number or 0])
-        if message == PING:
-            self.swim(peer, source, bytes([ACK]) + last)
-        elif message == ACK and self.probed and peer.name == self.probed.name and number == self.probe_number:
-            self.probed = None
-        elif message == PING_REQ:
-            target = self.by_hash(who[0])
-            if target and target.session == who[1]:
-                self.swim(target, target.endpoints[0], bytes([INDIRECT_PING]) + about(peer.hash, peer.session) + last)
-        elif message == INDIRECT_PING:
-            self.swim(peer, source, bytes([INDIRECT_ACK]) + about(*who) + last)
-        elif message == INDIRECT_ACK:
-            origin = self.by_hash(who[0])
-            if origin and origin.session == who[1]:  # the update tells the origin of a refutation
-                self.swim(origin, origin.endpoints[0], bytes([FORWARDED_ACK]) + about(peer.hash, peer.session) + last, [peer])
+        if kind == SWIM:
+            self.on_packet(body, author, relay)
+        elif kind == PROBE:
+            token, to_exceed = body
+            if to_exceed is not None:
+                self.refute(to_exceed)
+            self.send_to(author, PROBE_ACK, token + varint(self.me.incarnation), relay)
+        elif body[0] == self.token:
+            self.apply(replace(author, incarnation=body[1], status=ALIVE), author)
+            if self.probed and self.probed.name == author.name:
+                self.probed = None
+
+    def on_packet(self, packet, author, relay):
+        if packet.author != author.short_id or packet.receiver != self.me.short_id:
+            return
+        for short_id, incarnation, state in packet.statuses:
+            if short_id == self.me.short_id and state == SUSPECT:
+                self.refute(incarnation)
+        if not author.up:
+            return
+        # No packet brings a member up.
+        for short_id, incarnation, state in [(packet.author, packet.incarnation, ALIVE), *packet.statuses]:
+            member = self.by_short_id(short_id)
+            if member and member.up:
+                self.apply(replace(member, incarnation=incarnation, status=state), author)
+        other = self.by_short_id(packet.other)
+        if packet.message == PING:
+            self.swim(author, bytes([ACK]) + packet.number, relay)
+        elif packet.message == INDIRECT_PING:
+            self.swim(author, bytes([INDIRECT_ACK]) + packet.other + packet.number, relay)
+        elif packet.message == PING_REQ and other:
+            self.swim(other, bytes([INDIRECT_PING]) + packet.author + packet.number)
+        elif packet.message == INDIRECT_ACK and other:
+            self.swim(other, bytes([FORWARDED_ACK]) + packet.author + packet.number)
 
     def tick(self):
         now = time.monotonic()
@@ -987,7 +1090,6 @@ class Node:
         others = [m for m in self.members.values() if m.up]
         if not others:
             self.dial(self.seed)
-        ping = bytes([PING, self.probe_number])
         for member in others:
             if member.status == SUSPECT:
                 if late:
@@ -995,7 +1097,7 @@ class Node:
                 if now - member.since >= SUSPICION:
                     self.store(replace(member, status=DOWN))
                 else:
-                    self.swim(member, member.endpoints[0], ping)
+                    self.probe(member)
         # One member at a time is asked until it answers; without an answer, it is suspect after a period.
         if now >= self.probe_end:
             if self.probed:
@@ -1004,9 +1106,9 @@ class Node:
                     self.store(replace(known, status=SUSPECT))
             alive = [m for m in self.members.values() if m.status == ALIVE]
             self.probed = random.choice(alive) if alive else None
-            self.probe_number, self.probe_end = (self.probe_number + 1) % 256, now + PROBE_PERIOD
+            self.token, self.probe_end = secrets.token_bytes(4), now + PROBE_PERIOD
         if self.probed:
-            self.swim(self.probed, self.probed.endpoints[0], bytes([PING, self.probe_number]))
+            self.probe(self.probed)
 
     # ------------------------------------------------------------ anti-entropy
 

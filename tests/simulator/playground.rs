@@ -145,7 +145,8 @@ fn playground_explains_wrong_views() {
         { "at": 12_000_000, "kind": "freeze", "nodes": [6] },
     ]);
     let Some(mut all) = Playground::open_at_25_seconds(&faults) else { return };
-    all.page.expect("n6 (frozen) down.");
+    all.page.expect("n6 (frozen) down. Reason");
+    all.page.expect(": frozen for ");
     let story = all.page.ask(STORY);
     let story = story.as_str().expect("text");
     assert!(story.contains("n1 (cut off) down.") && !story.contains("it runs"), "{story}");

@@ -10,7 +10,9 @@ fn replay_repeats_run_in_detail() {
     let replay = || place.sim(&["replay", "split", "--seed", "2", "-v"]).expect_success();
     let (first, second) = (replay(), replay());
     assert_eq!(first, second);
-    assert!(first.contains("n0: down n4") && first.contains("seed 2: passed"), "{first}");
+    assert!(first.contains("n0: down n4: no response for "), "{first}");
+    assert!(first.contains("(reported by n") && !first.contains("@sim"), "{first}");
+    assert!(first.contains("seed 2: passed"), "{first}");
     let other = place.sim(&["replay", "split", "--seed", "2", "--set", "nodes.count=6", "-v"]);
     assert!(!other.expect_success().contains("n7"));
     let acquainted = ["replay", "split", "--seed", "2", "--set", "nodes.acquainted=true", "-v"];

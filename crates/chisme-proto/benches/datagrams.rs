@@ -22,8 +22,8 @@ fn keys() -> KeyRing {
     KeyRing::new(&StretchedCookie::stretch(&cookie), &ClusterName::default())
 }
 
-/// A Ping, a probe with a few updates, and the longest datagram.
-#[divan::bench(args = [73, 250, 1_232])]
+/// A Ping, a broadcast of a few updates, and the longest datagram.
+#[divan::bench(args = [90, 250, 1_232])]
 fn bare_hmac(bencher: Bencher<'_, '_>, len: usize) {
     let key = hmac::Key::new(hmac::HMAC_SHA256, &[7; 32]);
     let bytes = vec![7; len];
@@ -31,7 +31,7 @@ fn bare_hmac(bencher: Bencher<'_, '_>, len: usize) {
 }
 
 /// A datagram from a sender without the key: the node looks for the key, and finds none.
-#[divan::bench(args = [73, 250, 1_232])]
+#[divan::bench(args = [90, 250, 1_232])]
 fn unknown_key(bencher: Bencher<'_, '_>, len: usize) {
     let mut pair = Pair::joined();
     let (bytes, from, now) = (vec![7; len], SocketAddr::from(([10, 9, 9, 9], 1)), pair.now);
@@ -39,7 +39,7 @@ fn unknown_key(bencher: Bencher<'_, '_>, len: usize) {
     bencher.bench_local(|| node.handle_input(Input::Datagram { from, bytes: &bytes }, now));
 }
 
-/// One Ping and its Ack through two nodes: timer, seal, open, filter, seal, open, filter. The seed timers of both fire
+/// One probe and its answer through two nodes: timer, seal, open, filter, seal, open, filter. The seed timers of both fire
 /// too, and now and then send something.
 #[divan::bench(sample_count = 1_000, args = ["plain", "encrypted"])]
 fn ping_and_ack(bencher: Bencher<'_, '_>, kind: &str) {
@@ -51,7 +51,7 @@ fn ping_and_ack(bencher: Bencher<'_, '_>, kind: &str) {
     bencher.bench_local(|| {
         let before = pair.carried;
         pair.run_for(PROBE_PERIOD);
-        assert!(pair.carried >= before + 2, "a Ping and its Ack");
+        assert!(pair.carried >= before + 2, "a probe and its answer");
     });
 }
 

@@ -71,7 +71,7 @@ counters! {
     unknown_sections,
     /// Regular probes that this node has begun.
     probes_sent,
-    /// All Pings but the first one of each probe, most of them to members that had not answered.
+    /// All other probes, most of them retransmissions to members that had not answered.
     probes_repeated,
     /// Members that did not answer a probe, neither directly nor through a relay.
     probes_failed,
@@ -79,9 +79,9 @@ counters! {
     lifelines_opened,
     /// Lifelines that have ended, or could not be opened.
     lifelines_ended,
-    /// Pings that the host of a member refused, because no process listens there.
+    /// Probes that the host of a member refused, because no process listens there.
     pings_refused,
-    /// Members that this node found down because their hosts refused all Pings.
+    /// Members that this node found down because their processes had exited.
     crashes_found,
     /// Times that a member became suspect.
     suspicions,

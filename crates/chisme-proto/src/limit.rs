@@ -149,12 +149,6 @@ impl<K: Ord> OncePer<K> {
         true
     }
 
-    /// Remembers the key from now on for a period.
-    pub(crate) fn renew(&mut self, key: K, now: Instant) {
-        self.last.remove(&key);
-        self.allow(key, now);
-    }
-
     pub(crate) fn usage(&self, what: &'static str) -> Usage {
         Usage::new(what, self.last.len(), self.max)
     }

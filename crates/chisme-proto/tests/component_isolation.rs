@@ -6,9 +6,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The module of each component. `join::leave` and `join::reconnect` are no part of `join`.
-const COMPONENTS: [&str; 15] = [
+const COMPONENTS: [&str; 16] = [
     "detector::lifelines",
     "detector::quorum",
+    "detector::schedule",
     "detector::swim",
     "detector::verifier",
     "gossip::anti_entropy",

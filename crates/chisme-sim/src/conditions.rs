@@ -88,6 +88,9 @@ link! {
         port_unreachable.then(|| Given::text("port_unreachable"));
     /// The treatment of TCP connections.
     tcp: Option<Tcp>, Tcp => tcp.map(|it| Given::text(format!("tcp {it:?}").to_lowercase()));
+    /// Whether a firewall at the receiver rejects everything: it answers datagrams with ICMP port unreachable, and resets TCP
+    /// connections.
+    reject: bool, Reject => reject.then(|| Given::text("rejected"));
 }
 
 /// A setting that a link has.

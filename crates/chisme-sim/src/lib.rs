@@ -89,7 +89,7 @@ mod lab; // runs scenarios: once, with many seeds, or until a failing one is sma
 pub mod report; // sums up the results of the lab
 
 pub use chisme_proto as proto;
-pub use chisme_proto::{Record, Service};
+pub use chisme_proto::{DownCause, DownReason, Record, Service};
 pub use chisme_view::{Health, Instance, Member, Snapshot, select};
 pub use cluster::{Builder, Cluster, check, few_seeds, runs_all, seeds};
 pub use faults::FaultId;
@@ -97,6 +97,7 @@ pub use lab::{
     Counts, HistoryPart, Judged, Live, Patience, Point, Progress, Results, Shrunk, Spread, Summary,
     Sweep, judge_targets, no_longer_missed, outcome, run, shrink, swarm, worst,
 };
+pub use observers::describe_cause;
 pub use world::{Datagram, Network, ProcessLog, Setup, describe, dissect, keys};
 
 use std::time::Duration;

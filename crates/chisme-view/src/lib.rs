@@ -30,7 +30,7 @@ mod health;
 #[cfg(feature = "serde")]
 pub mod json;
 
-pub use chisme_proto::{Endpoints, Record, Service};
+pub use chisme_proto::{DownCause, DownReason, Endpoints, Record, Service};
 pub use health::Health;
 pub use instance::Instance;
 pub use member::Member;

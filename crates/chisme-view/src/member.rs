@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use chisme_proto::{Endpoints, MemberState, MemberView, NodeName, Record, Session};
+use chisme_proto::{DownCause, Endpoints, MemberState, MemberView, NodeName, Record, Session};
 
 use crate::RoundTrips;
 
@@ -19,6 +19,8 @@ pub struct Member {
     pub is_busy: bool,
     /// Whether it is shown as left because a user has removed it, and not because it announced its exit.
     pub is_forgotten: bool,
+    /// Why it is down, and which node detected the failure. None in every other state.
+    pub down_cause: Option<DownCause>,
     /// The session, which differs for each start of its process. The greater one has started later.
     pub session: Session,
     /// The addresses that it advertises.
@@ -40,6 +42,7 @@ impl Member {
             state: view.state,
             is_busy: view.is_busy,
             is_forgotten: view.is_forgotten,
+            down_cause: view.down_cause,
             session: view.session,
             endpoints: view.endpoints,
             since,
@@ -71,6 +74,7 @@ impl Member {
             state: MemberState::Alive,
             is_busy: false,
             is_forgotten: false,
+            down_cause: None,
             session: Session::new(unix_millis, 0),
             endpoints: Endpoints::default(),
             since: SystemTime::UNIX_EPOCH + Duration::from_millis(unix_millis),

@@ -56,10 +56,11 @@ mod cluster; // the builder and the handle
 pub use chisme_proto as proto;
 pub use chisme_proto::{
     ClusterName, ContactReport, ContactResult, Cookie, CookieError, Counters, DEFAULT_PORT,
-    Detector, Encryption, Endpoints, IpNet, KeyId, KeyReport, MAX_ACCEPTED_KEYS, MAX_RECORD_BYTES,
-    MemberKeys, MemberState, Message, MessageKind, NameError, NameKind, NodeName, NodeStatus,
-    PORT_SPAN, Preset, Received, Record, RecordEdit, RecordError, Refusal, Rejection, SeedCadence,
-    Service, ServiceStatus, Session, Sibling, StopReason, VersionRange,
+    Detector, DownCause, DownReason, Encryption, Endpoints, IpNet, KeyId, KeyReport,
+    MAX_ACCEPTED_KEYS, MAX_RECORD_BYTES, MemberKeys, MemberState, Message, MessageKind, NameError,
+    NameKind, NodeName, NodeStatus, PORT_SPAN, Preset, Received, Record, RecordEdit, RecordError,
+    Refusal, Rejection, SeedCadence, Service, ServiceStatus, Session, Sibling, StopReason,
+    VersionRange,
 };
 #[cfg(feature = "serde")]
 pub use chisme_view::json;

@@ -15,7 +15,7 @@ def leave_is_not_down(history: History) -> Cases:
 
 @promise(
     Kind.TIMING,
-    Quote(Guide.README, "If the kernel of its host answers meanwhile, it has up to 10 s."),
+    Quote(Guide.README, "If the kernel of its host answers meanwhile, it may be frozen for 10 s"),
 )
 def frozen_is_not_down(history: History) -> Cases:
     yield from check_nobody_down(history, Fault.FREEZE)

@@ -1,6 +1,7 @@
 //! A member of a cluster that hears what a fuzzer invents. The datagrams are written from PROTOCOL.md alone.
 
 pub mod api;
+mod detector;
 mod samples;
 #[cfg(test)]
 mod tests;
@@ -22,6 +23,7 @@ use hkdf::Hkdf;
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::{Digest, Sha256};
 
+pub use self::detector::{Claim, DetectorMessage, Route, Swim};
 pub use self::samples::Sample;
 pub use self::wish::Wish;
 
@@ -41,8 +43,8 @@ pub enum Step {
     Wait(u8),
     /// A member sends a datagram of any kind.
     Body(u8, u8, Vec<u8>),
-    /// A member sends a SWIM message with updates about members.
-    Swim(u8, Swim),
+    /// A member sends a foca packet, a Probe or a ProbeAck.
+    Detector(u8, Route, DetectorMessage),
     /// Bytes arrive that are not authentic.
     Garbage(Vec<u8>),
     /// The service that embeds the member wants something.
@@ -57,6 +59,8 @@ pub enum Step {
     Message(u8, Part),
     /// The driver reports the result of the last output that asked for one.
     Report(Report),
+    /// A member broadcasts updates about members.
+    Updates(u8, Vec<Claim>),
 }
 
 /// A part of a message, with small numbers, so that parts fit together.
@@ -73,7 +77,7 @@ pub struct Part {
 /// An input from the driver that is no datagram.
 #[derive(Arbitrary, Clone, Debug)]
 pub enum Report {
-    /// The host of a member has refused the last Ping.
+    /// The host of a member has refused the last probe.
     Refused,
     /// The kernel of a member's host has answered.
     HostAnswered,
@@ -81,25 +85,6 @@ pub enum Report {
     LifelineEnded(bool),
     /// The seeds resolve to this member.
     Seed(u8),
-}
-
-/// A SWIM datagram that can be parsed.
-#[derive(Arbitrary, Clone, Debug)]
-pub struct Swim {
-    /// One of the seven kinds of message.
-    message: u8,
-    probe: u8,
-    about: u8,
-    updates: Vec<Claim>,
-}
-
-/// An update about another member, or about the receiver.
-#[derive(Arbitrary, Clone, Debug)]
-pub struct Claim {
-    name: u8,
-    newer_session: bool,
-    incarnation: u8,
-    status: u8,
 }
 
 /// A running node that knows the others.
@@ -118,11 +103,12 @@ pub struct Member {
     reach: Option<Reach>,
 }
 
-/// The random values of the node's last handshakes, as they are encoded. A fuzzer cannot guess them.
+/// The random values of the node's last handshakes and probes, as they are encoded. A fuzzer cannot guess them.
 #[derive(Default)]
 struct Secrets {
     nonce: Option<Vec<u8>>,
     challenge: Option<Vec<u8>>,
+    token: [u8; 4],
 }
 
 /// What has arrived at a handler of the node.
@@ -299,7 +285,15 @@ impl Member {
             Step::Body(from, kind, body) => {
                 self.hear(*from, *pick(Kind::ALL, *kind) as u8, body);
             }
-            Step::Swim(from, swim) => self.hear(*from, Kind::Swim as u8, &swim.to_bytes()),
+            Step::Detector(from, route, message) => {
+                let sender = from % PEERS + 1;
+                let (kind, body) =
+                    message.encode(*route, sender, self.node.session(), self.secrets.token);
+                self.hear(*from, kind as u8, &body);
+            }
+            Step::Updates(from, claims) => {
+                self.hear(*from, Kind::Updates as u8, &detector::updates(claims));
+            }
             Step::Garbage(bytes) => self.input(Input::Datagram { from: addr(1), bytes }),
             Step::Command(wish) => {
                 self.requests += 1;
@@ -398,11 +392,12 @@ impl Member {
         for usage in self.node.usage() {
             assert!(!usage.is_over(), "{usage}");
         }
+        assert_eq!(self.node.status().counters.swim_errors, 0, "foca has reported an error");
     }
 }
 
 impl Secrets {
-    /// Takes the nonce of a plain Hello, or the challenge of a plain HelloAck.
+    /// Takes the nonce of a plain Hello, the challenge of a plain HelloAck, or the token of a plain Probe.
     fn read(&mut self, datagram: &[u8]) {
         // The header has 30 bytes. The Sender section follows, and then the Body section.
         let sender_len = usize::from(u16::from_be_bytes([datagram[31], datagram[32]]));
@@ -411,6 +406,7 @@ impl Secrets {
         match Kind::from_u8(datagram[1]) {
             Some(Kind::Hello) => self.nonce = body.get(2..11).map(Vec::from),
             Some(Kind::HelloAck) => self.challenge = body.get(19..35).map(Vec::from),
+            Some(Kind::Probe) => self.token = body.first_chunk().copied().unwrap_or_default(),
             _ => {}
         }
     }
@@ -432,44 +428,6 @@ impl Part {
         body.extend([2, b't', b'0' + self.topic % 4]);
         body.extend([1, self.number]);
         body
-    }
-}
-
-impl Swim {
-    fn to_bytes(&self) -> Vec<u8> {
-        let message = self.message % 7;
-        let mut body = vec![message];
-        if (2..=5).contains(&message) {
-            let about = self.about % PEERS + 1;
-            body.extend(name_hash(name(about).as_str()));
-            body.extend(session(about).to_u64().to_be_bytes());
-        }
-        if message <= 5 {
-            body.push(self.probe);
-        }
-        let updates = &self.updates[..self.updates.len().min(8)];
-        if !updates.is_empty() {
-            body.extend([0, updates.len() as u8]);
-            updates.iter().for_each(|claim| claim.append_to(&mut body));
-        }
-        body
-    }
-}
-
-impl Claim {
-    fn append_to(&self, body: &mut Vec<u8>) {
-        let number = self.name % NAMES;
-        append_name_and_address(number, body);
-        let session = session(number).to_u64() + (u64::from(self.newer_session) << 16);
-        body.extend(session.to_be_bytes());
-        body.push(251);
-        // After the highest incarnations, a node needs a new session.
-        let incarnation = match self.incarnation {
-            0..192 => u16::from(self.incarnation % 8),
-            _ => u16::MAX - u16::from(self.incarnation % 4),
-        };
-        body.extend(incarnation.to_le_bytes());
-        body.push(self.status % 6);
     }
 }
 

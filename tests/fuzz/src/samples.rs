@@ -7,10 +7,12 @@ use std::sync::LazyLock;
 use arbitrary::Arbitrary;
 use chisme_proto::Kind;
 
+use crate::detector::member_id;
 use crate::{Secrets, any_member, name, name_hash, pick, session};
 
-const GOLDEN_FILES: [&str; 4] = [
+const GOLDEN_FILES: [&str; 5] = [
     include_str!("../../../crates/chisme-proto/src/wire/tests/golden.txt"),
+    include_str!("../../../crates/chisme-proto/src/wire/tests/golden_detector.txt"),
     include_str!("../../../crates/chisme-proto/src/wire/tests/golden_messages.txt"),
     include_str!("../../../crates/chisme-proto/src/wire/tests/golden_records.txt"),
     include_str!("../../../crates/chisme-proto/src/wire/tests/golden_sync.txt"),
@@ -22,6 +24,8 @@ const GOLDEN_RECORD_OWNER: [u8; 16] = [0x77; 16];
 const GOLDEN_SESSION: [u8; 8] = 0x5152_5354_5556_5758_u64.to_be_bytes();
 const GOLDEN_NONCE: [u8; 9] = [0xfd, 0x28, 0x27, 0x26, 0x25, 0x24, 0x23, 0x22, 0x21];
 const GOLDEN_CHALLENGE: [u8; 16] = [0x33; 16];
+const GOLDEN_TOKEN: [u8; 4] = [0x61, 0x62, 0x63, 0x64];
+const GOLDEN_SHORT_ID: [u8; 8] = 0xa621_3cd5_0404_040c_u64.to_be_bytes();
 
 /// The maximum number of bytes that are changed in one body.
 const MAX_EDITS: usize = 4;
@@ -67,6 +71,8 @@ impl Sample {
         }
         replace(&mut body, &GOLDEN_RECORD_OWNER, &name_hash(member.as_str()));
         replace(&mut body, &GOLDEN_SESSION, &session(about).to_u64().to_be_bytes());
+        replace(&mut body, &GOLDEN_SHORT_ID, &member_id(about));
+        replace(&mut body, &GOLDEN_TOKEN, &secrets.token);
         if let Some(nonce) = &secrets.nonce {
             replace(&mut body, &GOLDEN_NONCE, nonce);
         }

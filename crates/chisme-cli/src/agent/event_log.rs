@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use chisme::json::DownCause;
 use chisme::{Cluster, Event};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
@@ -82,7 +83,9 @@ impl EventLog {
         for change in changes {
             let addrs: Vec<String> = change.endpoints.iter().map(|addr| addr.to_string()).collect();
             let peer = Some(change.peer.to_string());
-            lines.push(self.line(at, change.event, peer, change.n, addrs.join(" ")));
+            let mut line = self.line(at, change.event, peer, change.n, addrs.join(" "));
+            line.down_cause = change.down_cause.as_ref().map(DownCause::from);
+            lines.push(line);
         }
         for line in &lines {
             state.push(line.clone());
@@ -118,7 +121,15 @@ impl EventLog {
         detail: String,
     ) -> EventLine {
         let detail = if detail.is_empty() { None } else { Some(detail) };
-        EventLine { t: unix_nanos(at), node: self.node.clone(), event, peer, n, detail }
+        EventLine {
+            t: unix_nanos(at),
+            node: self.node.clone(),
+            event,
+            peer,
+            n,
+            detail,
+            down_cause: None,
+        }
     }
 
     /// Returns the id of the event with this number.

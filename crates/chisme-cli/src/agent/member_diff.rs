@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use chisme::{Endpoints, Event, Member, MemberState, NodeName, Snapshot};
+use chisme::{DownCause, Endpoints, Event, Member, MemberState, NodeName, Snapshot};
 
 use crate::api::events::EventKind;
 
@@ -23,6 +23,8 @@ pub(crate) struct Change {
     pub(crate) peer: NodeName,
     /// Its current or last endpoints.
     pub(crate) endpoints: Endpoints,
+    /// Why it is down, if it is.
+    pub(crate) down_cause: Option<DownCause>,
     /// The number of members that are up after the change, including this node.
     pub(crate) n: usize,
 }
@@ -69,7 +71,8 @@ impl MemberDiff {
             let departed = departed.find(|departed| departed.name == member.name);
             let has_left = departed.is_some_and(|departed| departed.state == MemberState::Left);
             let event = if has_left { EventKind::Left } else { EventKind::Down };
-            changes.push(self.change(event, &member));
+            let down_cause = departed.and_then(|departed| departed.down_cause.clone());
+            changes.push(Change { down_cause, ..self.change(event, &member) });
         }
         for member in snapshot.others() {
             changes.extend(self.update(member));
@@ -120,13 +123,22 @@ impl MemberDiff {
     }
 
     fn change(&self, event: EventKind, member: &Member) -> Change {
-        Change { event, peer: member.name.clone(), endpoints: member.endpoints, n: self.n() }
+        Change {
+            event,
+            peer: member.name.clone(),
+            endpoints: member.endpoints,
+            down_cause: member.down_cause.clone(),
+            n: self.n(),
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
+    use std::time::Duration;
+
+    use chisme::DownReason;
 
     use super::*;
 
@@ -180,6 +192,18 @@ mod tests {
         assert_eq!(said(&view.apply(&down)), [""; 0]);
         let later = Event::Updated(member("a@x", 3, MemberState::Alive));
         assert_eq!(said(&view.apply(&later)), ["updated a 2"]);
+    }
+
+    #[test]
+    fn down_has_its_cause_even_if_the_event_was_lost() {
+        let mut down = member("a@x", 1, MemberState::Down);
+        down.down_cause = Some(DownCause::new(DownReason::Frozen, Duration::from_secs(10)));
+        let snapshot = Snapshot::new(Member::started("me@x", 1), [down.clone()]);
+        for event in [Event::Down(down.clone()), Event::Snapshot(Arc::new(snapshot))] {
+            let mut view = MemberDiff::default();
+            view.apply(&Event::Up(Member::started("a@x", 1)));
+            assert_eq!(view.apply(&event)[0].down_cause, down.down_cause, "{event:?}");
+        }
     }
 
     #[test]

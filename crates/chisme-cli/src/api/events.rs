@@ -1,5 +1,6 @@
 //! The events of an agent, as the API streams them and `--json` prints them.
 
+use chisme::json::DownCause;
 use serde::{Deserialize, Serialize};
 
 /// An event: a line of `agent --events json` and `chisme events --json`, and the data of a server-sent event.
@@ -24,6 +25,10 @@ pub(crate) struct EventLine {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schema(nullable = false))]
     pub(crate) detail: Option<String>,
+    /// Why the member is down. Only the event `down` has it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schema(nullable = false))]
+    pub(crate) down_cause: Option<DownCause>,
 }
 
 /// What an [`EventLine`] reports. The names in JSON are in snake case.

@@ -7,9 +7,13 @@ use chisme_terminal::Table;
 
 use super::colours;
 
-/// Returns the table with one line per member.
+/// Returns the table with one line per member. It has the column REASON only while a member is down.
 pub(super) fn member_table(members: &[Member], now: SystemTime, has_colours: bool) -> String {
-    let titles = ["NAME", "ADDRESS", "STATE", "SINCE", "FAMILY", "RTT"];
+    let mut titles = vec!["NAME", "ADDRESS", "STATE", "SINCE", "FAMILY", "RTT"];
+    let has_reasons = members.iter().any(|member| member.down_cause.is_some());
+    if has_reasons {
+        titles.push("REASON");
+    }
     let mut table = Table::new(has_colours, &titles);
     for member in members {
         let name = if member.is_local {
@@ -22,14 +26,20 @@ pub(super) fn member_table(members: &[Member], now: SystemTime, has_colours: boo
             Some(rtt) => milliseconds(rtt),
             None => String::new(),
         };
-        table.add_row([
+        let mut row = vec![
             name.into(),
             or_dash(addrs.join(" ")).into(),
             colours::member_state(member),
             age(now.duration_since(member.since).unwrap_or_default()).into(),
             member.family().into(),
             or_dash(rtt).into(),
-        ]);
+        ];
+        match &member.down_cause {
+            Some(cause) => row.push(cause.to_string().into()),
+            None if has_reasons => row.push("-".into()),
+            None => {}
+        }
+        table.add_row(row);
     }
     table.render()
 }
@@ -85,7 +95,7 @@ pub(super) fn service_table(instances: &[Instance], has_colours: bool) -> String
 
 #[cfg(test)]
 mod tests {
-    use chisme::{Endpoints, Service};
+    use chisme::{DownCause, DownReason, Endpoints, Service};
 
     use super::*;
 
@@ -112,6 +122,20 @@ mod tests {
         assert!(lines[3].contains("  suspect, busy  "), "{text}");
         assert!(!text.contains('\x1b') && member_table(&members, now, true).contains('\x1b'));
     }
+
+    #[test]
+    fn table_has_reasons_only_while_a_member_is_down() {
+        let mut members = ["n1@a", "n2@a"].map(|name| Member::started(name, 1));
+        let text = member_table(&members, SystemTime::UNIX_EPOCH, false);
+        assert!(text.lines().next().is_some_and(|titles| titles.ends_with("RTT")), "{text}");
+        members[1].state = MemberState::Down;
+        members[1].down_cause = Some(DownCause::new(DownReason::ProcessExited, Duration::ZERO));
+        let text = member_table(&members, SystemTime::UNIX_EPOCH, false);
+        let column = text.find("REASON").expect("a title");
+        let cells: Vec<&str> = text.lines().map(|line| &line[column..]).collect();
+        assert_eq!(cells, ["REASON", "-", "the process exited"]);
+    }
+
     #[test]
     fn table_marks_suspected_members() {
         let mut member = Member::started("n1@a", 1);

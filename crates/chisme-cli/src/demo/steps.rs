@@ -96,7 +96,10 @@ async fn crash(env: &mut Environment) -> anyhow::Result<f64> {
     env.screen.rows[VICTIM].gone = Some("killed");
     env.until_view(&all_but(VICTIM)).await?;
     let took = step.last_report(env, &EventKind::Down, &name)?;
-    end_step(env, &format!("All four others detect the crash within {}.", short(took))).await?;
+    let reason = step.first_down_reason(env)?;
+    let result =
+        format!("All four others detect the crash within {} (reason: {reason}).", short(took));
+    end_step(env, &result).await?;
     Ok(took)
 }
 
@@ -131,7 +134,10 @@ async fn partition(env: &mut Environment) -> anyhow::Result<f64> {
     // Check both sides together: events of one side arrive while the other is not ready.
     env.until(|env| SIDES.iter().all(|side| env.sees_exactly(side))).await?;
     let took = step.last_event(env);
-    end_step(env, &format!("Each side reports the other down after {}.", short(took))).await?;
+    let reason = step.first_down_reason(env)?;
+    let result =
+        format!("Each side reports the other down after {} (reason: {reason}).", short(took));
+    end_step(env, &result).await?;
     Ok(took)
 }
 
@@ -216,6 +222,14 @@ impl Step {
     /// Returns after how many seconds the last event has happened.
     fn last_event(&self, env: &Environment) -> f64 {
         self.events(env).iter().map(|event| self.seconds_until(event)).fold(0.0, f64::max)
+    }
+
+    /// Returns the reason of the first Down. Fails if there was none.
+    fn first_down_reason<'a>(&self, env: &'a Environment) -> anyhow::Result<&'a str> {
+        match self.events(env).iter().find_map(|event| event.down_cause.as_ref()) {
+            Some(cause) => Ok(&cause.reason),
+            None => bail!("no agent has reported why a member is down"),
+        }
     }
 
     /// Returns after how many seconds all other agents have reported `kind` about `peer`. Fails if one did not, or if a

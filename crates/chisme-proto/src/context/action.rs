@@ -3,22 +3,27 @@
 use std::net::SocketAddr;
 
 use crate::membership::Peer;
-use crate::types::{Id, Status};
+use crate::types::{Id, Incarnation, Status};
 use crate::wire::Body;
-use crate::{LifelineId, Output, ProbeId, Session, StopReason};
+use crate::{DownCause, LifelineId, Output, ProbeId, Session, StopReason};
 
 /// An action that several components ask for.
 #[derive(Debug)]
 pub(crate) enum Action {
     /// Send a body to a process.
     Send { to: SocketAddr, session: Session, body: Body<'static>, by: Carrier },
-    /// Send a body to a member on its path. If the path is unknown, the datagram waits for it. `probe` identifies the
-    /// datagram, if the host of the member may refuse it.
-    SendTo { to: Id, body: Body<'static>, probe: Option<ProbeId> },
+    /// Send a body to a member on its path. If the path is unknown, the datagram waits for it.
+    SendTo { to: Id, body: Body<'static> },
+    /// Send a body of the failure detector to a member. It does not wait for a path.
+    SendNow { to: Id, body: Body<'static>, transmission: Transmission },
     /// Change the status of a member, and spread the change.
     Apply(Id, Status),
-    /// Tell a member that it is down here, or has left, within a limit for each member. It refutes that.
-    NotifyDown(Id),
+    /// Declare a member down in this incarnation, and spread that.
+    DeclareDown(Id, Incarnation, DownCause),
+    /// Broadcast the present status and endpoints of a member.
+    Broadcast(Id),
+    /// A member that is down here, or has left, may be alive. Give it the chance to refute that.
+    CheckReturn(Id),
     /// Tell a process that its session is not the newest of its name.
     NotifyStaleSession(Box<Peer>),
     /// Ask a member at all its addresses, because it does not answer on its path or has none yet.
@@ -42,6 +47,18 @@ pub(crate) enum Carrier {
     NewSocket,
     /// A new TCP connection, which stays open as a lifeline.
     Lifeline(LifelineId),
+}
+
+/// How a body of the failure detector is sent.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Transmission {
+    /// It begins a probe period, and carries the digest for anti-entropy.
+    Periodic,
+    Plain,
+    /// The driver reports if the host of the member refuses it.
+    Watched(ProbeId),
+    /// It answers a datagram from this address.
+    Reply(SocketAddr),
 }
 
 /// What anti-entropy observes. Its pages fill whole datagrams, so they serve as MTU probes.

@@ -13,12 +13,12 @@ use std::time::Duration;
 use rand::RngExt;
 use rand::rngs::ChaCha8Rng;
 
-use crate::membership::{Entry, LocalMember, Members, Peer};
-use crate::types::{Digest, Digests, Id, ProbeNumber, is_allowed};
+use crate::membership::{Entry, LocalMember, Members, Peer, RunTime};
+use crate::types::{Digest, Digests, Id, is_allowed};
 use crate::wire::{Body, Proof};
 use crate::{Config, Counters, Endpoints, Event, Instant, Output, Session};
 
-pub(crate) use action::{Action, Carrier, MtuSignal};
+pub(crate) use action::{Action, Carrier, MtuSignal, Transmission};
 pub(crate) use timers::{LONG_STALL_THRESHOLD, Timer, Timers};
 
 /// A process that has echoed a challenge, and wants to be a member.
@@ -35,17 +35,6 @@ pub(crate) enum Spread {
     No,
 }
 
-/// The members that this node tells of a change.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Audience {
-    Nobody,
-    /// This node forwards the update once to each neighbour.
-    Neighbours,
-    /// The update waits in foca's queue, and travels with probes and gossip.
-    RandomMembers,
-    Both,
-}
-
 /// The data and services that a component may use while it handles one input.
 pub(crate) struct Context<'a> {
     pub(crate) now: Instant,
@@ -58,14 +47,13 @@ pub(crate) struct Context<'a> {
     pub(crate) actions: &'a mut Vec<Action>,
 }
 
-/// The first Ping of a probe.
+/// The Ping with which foca has begun a probe.
 #[derive(Debug)]
-pub(crate) struct FirstPing {
+pub(crate) struct Ping {
     pub(crate) to: Id,
-    pub(crate) number: ProbeNumber,
-    pub(crate) packet: Vec<u8>,
-    /// Whether foca has chosen the member, and waits for its answer. Otherwise only `verifier` does.
-    pub(crate) is_by_foca: bool,
+    /// foca's probe number.
+    pub(crate) number: u8,
+    pub(crate) packet: Box<[u8]>,
 }
 
 impl<'a> Context<'a> {
@@ -78,7 +66,16 @@ impl<'a> Context<'a> {
     }
 
     pub(crate) fn send_to(&mut self, to: Id, body: Body<'static>) {
-        self.act(Action::SendTo { to, body, probe: None });
+        self.act(Action::SendTo { to, body });
+    }
+
+    pub(crate) fn send_now(&mut self, to: Id, body: Body<'static>, transmission: Transmission) {
+        self.act(Action::SendNow { to, body, transmission });
+    }
+
+    /// Returns the present moment without the stops of this process.
+    pub(crate) fn run_time(&self) -> RunTime {
+        self.local.health.run_time(self.now)
     }
 
     /// Dials the sender of a datagram, to compare views. The source address of its datagram does not count: an attacker

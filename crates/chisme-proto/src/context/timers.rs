@@ -16,15 +16,15 @@ pub(crate) const LONG_STALL_THRESHOLD: Duration = Duration::from_secs(3);
 /// The reason for a timer. Each has one timer: if it is set again, the earlier moment is void.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Timer {
-    /// The next probe begins.
+    /// The next probe period begins.
     Probe,
     /// Relays are asked if the present probe of foca has no answer.
     Relays,
-    /// Waiting updates are sent.
+    /// foca gossips the suspicions and refutations that wait.
     Gossip,
     /// Updates are forwarded to the neighbours of this node.
     Forward,
-    /// A member that has not answered is asked again.
+    /// A probe is retransmitted, or a state of the verifier ends.
     Verifier,
     /// The seeds are looked up.
     Seeds,
@@ -40,8 +40,6 @@ pub(crate) enum Timer {
     Messages,
     /// This node tells others the last numbers of messages.
     MessageNumbers,
-    /// Members that may not exist are asked.
-    Unverified,
     /// An address is dialled again.
     Dial(Nonce),
     /// The holder of a disputed name is asked again.
@@ -70,6 +68,11 @@ struct SetTimer {
 }
 
 impl Timer {
+    /// Returns whether the timer belongs to the failure detector.
+    pub(crate) const fn judges_others(self) -> bool {
+        matches!(self, Self::Probe | Self::Relays | Self::Gossip | Self::Verifier | Self::Quorum)
+    }
+
     /// Returns whether the timer only spreads what this node knows. The others may conclude something from silence.
     const fn only_spreads_updates(self) -> bool {
         matches!(self, Self::Gossip | Self::Forward | Self::AntiEntropy)

@@ -1,13 +1,13 @@
 //! Chooses the members to which this node keeps a lifeline: an idle TCP connection.
 //!
-//! If the process of a member ends, its kernel closes the lifeline at once. Then the node that has opened it sends
-//! Pings to the member. A lifeline carries no gossip, and its end proves nothing by itself. The driver owns the sockets.
+//! If the process of a member ends, its kernel closes the lifeline at once. Then the node that has opened it
+//! probes the member. A lifeline carries no gossip, and its end proves nothing by itself. The driver owns the sockets.
 
 use std::time::Duration;
 
 use crate::context::{Action, Carrier, Context, Timer};
 use crate::membership::StatusChange;
-use crate::types::{Id, Index};
+use crate::types::Id;
 use crate::wire::Body;
 use crate::{Instant, LifelineId, Output, Usage};
 
@@ -122,12 +122,6 @@ impl Lifelines {
                 cx.output(Output::CloseLifeline(lifeline));
             }
         }
-    }
-
-    /// Returns the members to which this node would like to have a lifeline, but has none.
-    pub(crate) fn unwatched(&self) -> Vec<Index> {
-        let missing = self.watched.iter().filter(|one| one.lifeline.is_none());
-        missing.map(|one| one.member.index).collect()
     }
 
     /// A member answers at another address than before. Its lifeline may have waited for that.

@@ -13,10 +13,12 @@ use std::time::Duration;
 use rand::RngExt;
 
 use crate::context::{Context, Timer};
-use crate::membership::{Entry, Peer, isolation_timeout};
-use crate::types::{Evidence, Index};
+use crate::membership::{Entry, LocalMember, Peer};
+use crate::types::Index;
 use crate::wire::{Body, Token};
-use crate::{Connectivity, Detector, Event, Instant, MemberState, Output, QuorumCount, Usage};
+use crate::{
+    Connectivity, Detector, DownReason, Event, Instant, MemberState, Output, QuorumCount, Usage,
+};
 
 /// How many members this node asks. The others are no contacts.
 const MAX_TRACKED_MEMBERS: usize = 256;
@@ -35,8 +37,6 @@ fn window(settings: &Detector) -> Duration {
 
 #[derive(Debug, Default)]
 pub(crate) struct Quorum {
-    /// When a member last answered a probe of this node.
-    answered: Option<Instant>,
     is_cut_off: bool,
     /// The last Echo that was sent because nobody had answered.
     isolation_probe: Option<Token>,
@@ -62,16 +62,20 @@ impl Quorum {
         Usage::new("contacts", self.members.len(), MAX_TRACKED_MEMBERS)
     }
 
-    pub(crate) fn reach(&self, last_heard: Instant, was_refused: bool) -> Connectivity {
-        let has_joined = self.answered.is_some();
-        let last_heard = has_joined.then_some(last_heard);
+    pub(crate) fn reach(
+        &self,
+        local: &LocalMember,
+        was_refused: bool,
+        now: Instant,
+    ) -> Connectivity {
+        let has_joined = local.health.unanswered_for(now).is_some();
+        let last_heard = has_joined.then_some(local.health.last_heard());
         let is_refused = was_refused && !has_joined;
         Connectivity { last_heard, has_joined, is_cut_off: self.is_cut_off, is_refused }
     }
 
     /// A member has answered a probe of this node, of whatever kind.
     pub(crate) fn answered(&mut self, cx: &mut Context<'_>) {
-        self.answered = Some(cx.now);
         if std::mem::take(&mut self.is_cut_off) {
             cx.event(Event::Reconnected);
         }
@@ -83,16 +87,15 @@ impl Quorum {
     /// Several probes in a row may go to the members that are missing. So after the first one without an answer, this node
     /// asks its neighbours, too.
     pub(crate) fn check(&mut self, cx: &mut Context<'_>) {
-        let Some(answered) = self.answered else { return };
+        let Some(silence) = cx.local.health.unanswered_for(cx.now) else { return };
         if self.is_cut_off {
             return;
         }
-        let silence = cx.now.saturating_since(answered);
         if silence < cx.config.detector.probe_period * 3 / 2 {
             return;
         }
-        if silence >= isolation_timeout(&cx.config.detector)
-            && cx.members.iter().any(is_unreachable)
+        if silence >= cx.local.health.isolation_timeout()
+            && cx.members.iter().any(|entry| is_unreachable(entry, cx))
         {
             self.is_cut_off = true;
             cx.event(Event::CutOff);
@@ -129,11 +132,6 @@ impl Quorum {
         }
     }
 
-    /// This process was stopped for `late`, so nobody could answer it.
-    pub(crate) fn shift(&mut self, late: Duration) {
-        self.answered = self.answered.map(|at| at + late);
-    }
-
     /// Counts the contacts, and asks the members again.
     pub(crate) fn due(&mut self, cx: &mut Context<'_>) {
         let now = cx.now;
@@ -164,11 +162,13 @@ impl Quorum {
         cx.timers.set(Timer::Quorum, now + window / PROBES_PER_WINDOW);
     }
 
+    /// Returns whether this is the token of the Echo that was sent because nobody had answered.
+    pub(crate) fn is_isolation_probe(&self, token: Token) -> bool {
+        self.isolation_probe == Some(token)
+    }
+
     /// A process has answered an Echo, perhaps one of these.
-    pub(crate) fn handle_echo_reply(&mut self, peer: &Peer, token: Token, cx: &mut Context<'_>) {
-        if self.isolation_probe == Some(token) {
-            self.answered(cx);
-        }
+    pub(crate) fn handle_echo_reply(&mut self, peer: &Peer, token: Token, cx: &Context<'_>) {
         let Some(&(_, sent)) = self.probes.iter().find(|(probes, _)| *probes == token) else {
             return;
         };
@@ -180,10 +180,13 @@ impl Quorum {
 }
 
 /// Returns whether a member is silent and should not be. One that has left or crashed is not missed.
-fn is_unreachable(entry: &Entry) -> bool {
+fn is_unreachable(entry: &Entry, cx: &Context<'_>) -> bool {
     match entry.state() {
         MemberState::Suspect => true,
-        MemberState::Down => entry.status.evidence == Evidence::Silence,
+        MemberState::Down => {
+            let reason = cx.members.cause(entry).map(|cause| cause.reason);
+            !entry.status.is_forgotten && reason != Some(DownReason::ProcessExited)
+        }
         MemberState::Alive | MemberState::Left => false,
     }
 }

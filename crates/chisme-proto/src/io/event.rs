@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use super::Refusal;
 use crate::{
-    Counters, Encryption, Endpoints, Instant, KeyStatus, MemberState, NodeName, Record, Rejection,
-    Session,
+    Counters, DownCause, Encryption, Endpoints, Instant, KeyStatus, MemberState, NodeName, Record,
+    Rejection, Session,
 };
 
 /// The limit of source addresses with reports of their own about rejected datagrams.
@@ -28,6 +28,8 @@ pub struct MemberView {
     pub is_busy: bool,
     /// Whether it is shown as left because a user has removed it, and not because it announced its exit.
     pub is_forgotten: bool,
+    /// Why it is down. None in every other state.
+    pub down_cause: Option<DownCause>,
     /// Since when it is up, down or left. A suspicion does not change that.
     pub since: Instant,
     /// Its tags and services. Empty unless it is up.
@@ -44,6 +46,7 @@ impl MemberView {
             endpoints,
             is_busy: false,
             is_forgotten: false,
+            down_cause: None,
             since: Instant::default(),
             record: Record::nothing(),
         }
@@ -64,7 +67,7 @@ pub enum Event {
     Busy(MemberView),
     /// A member has refuted the suspicion.
     Recovered(MemberView),
-    /// A member has failed.
+    /// A member has failed. [`MemberView::down_cause`] says why.
     Down(MemberView),
     /// A member has left. Or it was down before, and a user has said that it will not return.
     Left(MemberView),

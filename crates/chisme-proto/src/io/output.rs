@@ -4,14 +4,14 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::{ContactReport, Event, MemberKeys};
-use crate::types::{Index, ProbeNumber, numbered};
+use crate::types::{Index, ProbeToken, numbered};
 use crate::{Instant, KeyId, PublishError, Received, RecordError, RequestId, StretchedCookie};
 
 /// Names a datagram that the host of its receiver may refuse. Only the node knows what is in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProbeId {
     pub(crate) index: Index,
-    pub(crate) number: ProbeNumber,
+    pub(crate) token: ProbeToken,
 }
 
 /// Names a TCP connection that this node keeps to a member.

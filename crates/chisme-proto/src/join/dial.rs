@@ -48,10 +48,6 @@ pub(super) struct Attempt {
 pub(super) enum DialReason {
     Connect(RequestId),
     Seed,
-    /// A seed has named the address. `seed` is the attempt that waits meanwhile.
-    Referred {
-        seed: Nonce,
-    },
     /// A member that is down, or has left a short time ago.
     Reconnect,
 }
@@ -160,7 +156,7 @@ impl Join {
         let waits: &[u64] = match (&attempt.stage, attempt.dial_reason) {
             (Stage::Proof { .. }, _) => &PROOF_WAITS_MS,
             (Stage::Hello, DialReason::Connect(_)) => &HELLO_WAITS_MS,
-            (Stage::Hello, DialReason::Seed | DialReason::Referred { .. }) => &SEED_WAITS_MS,
+            (Stage::Hello, DialReason::Seed) => &SEED_WAITS_MS,
             (Stage::Hello, DialReason::Reconnect) => &RECONNECT_WAITS_MS,
         };
         let Some(&wait) = waits.get(attempt.tries) else {
@@ -259,9 +255,7 @@ impl Join {
             let peer = Box::new(peer.clone());
             attempt.stage = Stage::Proof { peer, challenge: ack.challenge, was_up };
         }
-        if !self.follow_referral(ack, cx) {
-            self.restart_attempt(ack.nonce, cx);
-        }
+        self.restart_attempt(ack.nonce, cx);
     }
 
     /// If a Welcome answers a Proof of this node, returns the address to which the Proof went. The peer is proved to be
@@ -326,11 +320,6 @@ impl Join {
         cx.timers.clear(Timer::Dial(nonce));
         match attempt.dial_reason {
             DialReason::Seed | DialReason::Reconnect => {}
-            DialReason::Referred { seed } => {
-                if matches!(result, ContactResult::Joined(_)) {
-                    self.joined_by_referral(seed, cx);
-                }
-            }
             DialReason::Connect(id) => self.request_attempt_ended(id, nonce, &attempt, result, cx),
         }
     }
@@ -360,7 +349,7 @@ impl Attempt {
         let may_be_elsewhere = match self.dial_reason {
             DialReason::Reconnect => self.tries == 2,
             DialReason::Seed => self.tries == 5,
-            DialReason::Connect(_) | DialReason::Referred { .. } => false,
+            DialReason::Connect(_) => false,
         };
         if may_be_elsewhere {
             // The node that gets this dials this one. The answer does not count.

@@ -25,10 +25,6 @@ pub(crate) struct Leave {
 
 impl Leave {
     pub(crate) fn start(&mut self, cx: &mut Context<'_>) {
-        // From now on this node does not hear what others say, so it must not judge them.
-        for timer in [Timer::Probe, Timer::Verifier, Timer::Unverified, Timer::Quorum] {
-            cx.timers.clear(timer);
-        }
         // The others may choose a successor from now on.
         cx.output(Output::Quorum(QuorumCount::default()));
         self.since = cx.now;

@@ -13,9 +13,9 @@ use super::Join;
 use crate::context::{Action, Context, Newcomer, Timer};
 use crate::limit::OncePer;
 use crate::membership::{Entry, Peer};
-use crate::types::{NameHash, Status};
+use crate::types::NameHash;
 use crate::wire::{Body, Notice, Token, Update};
-use crate::{Event, Instant, MemberState, NodeName, Refusal, Session, StopReason, Usage};
+use crate::{DownCause, Event, Instant, NodeName, Refusal, Session, StopReason, Usage};
 
 /// The holder is asked three times, and has to answer within half a second.
 const HOLDER_PROBES: u8 = 3;
@@ -288,8 +288,11 @@ impl Join {
         // If the holder has another session by now, somebody else has settled the conflict.
         let holder = cx.members.in_session(hash, process.session)?;
         if holder.is_up() {
-            let down = Status::new(MemberState::Down, holder.status.incarnation);
-            cx.act(Action::Apply(holder.id(), down));
+            cx.act(Action::DeclareDown(
+                holder.id(),
+                holder.status.incarnation,
+                DownCause::restarted(),
+            ));
         }
         Some(winner)
     }

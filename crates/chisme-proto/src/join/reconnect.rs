@@ -1,19 +1,26 @@
 //! Reconnects to members that are down, which heals partitions.
 //!
-//! If a member answers, this node tells it that it is down here, and it refutes that with a higher incarnation. So two
-//! halves of a partition become one cluster again.
+//! If a member answers the handshake, the verifier probes it, and it refutes the Down with a higher incarnation. So two
+//! halves of a partition become one cluster again. The longer a member is missing, the less often it is dialled.
 
 use std::time::Duration;
 
 use rand::RngExt;
+use rand::seq::IndexedRandom;
 
 use crate::context::{Action, Context, Timer};
 use crate::membership::{Entry, Peer, StatusChange};
-use crate::wire::Introduction;
-use crate::{Instant, MemberState};
+use crate::types::Id;
+use crate::wire::{Body, Introduction};
+use crate::{Endpoints, Instant, MemberState};
 
-/// How often a node may dial one of the members that are missing.
-const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
+/// The shortest and the longest interval in which a node may dial one of the members that are missing.
+const MIN_RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
+const MAX_RECONNECT_INTERVAL: Duration = Duration::from_secs(20);
+
+/// Between these limits, the interval is this fraction of the time for which a member has been missing. Without the backoff, one
+/// dead member of five multiplies the idle traffic by seven.
+const ABSENCE_PER_INTERVAL: u32 = 100;
 
 /// How many members that are missing the whole cluster dials in a period.
 const DIALS_PER_CLUSTER: u32 = 3;
@@ -28,29 +35,36 @@ pub(crate) fn on_change(change: &StatusChange, cx: &mut Context<'_>) {
         return;
     }
     let is_soon =
-        cx.timers.at(Timer::Reconnect).is_some_and(|at| at <= cx.now + 2 * RECONNECT_INTERVAL);
+        cx.timers.at(Timer::Reconnect).is_some_and(|at| at <= cx.now + 2 * MIN_RECONNECT_INTERVAL);
     if !is_soon {
-        set_timer(cx);
+        set_timer(MIN_RECONNECT_INTERVAL, cx);
     }
 }
 
 /// Dials a random member that is missing. The more nodes there are, the more rarely each of them does so.
 pub(crate) fn due(cx: &mut Context<'_>) {
     let now = cx.now;
-    if !cx.members.gone().any(|entry| should_reconnect(entry, now)) {
+    let members = cx.members;
+    let missing: Vec<&Entry> =
+        members.gone().filter(|entry| should_reconnect(entry, now)).collect();
+    let Some(shortest) = missing.iter().map(|entry| interval_for(entry, now)).min() else {
         // The next member that is missing sets the timer to an earlier time.
         if cx.members.tombstones() > 0 {
             // Then it is time to forget those that have left.
             cx.timers.set(Timer::Reconnect, cx.now + cx.config.forget_after);
         }
         return;
-    }
-    set_timer(cx);
+    };
+    set_timer(shortest, cx);
     let nodes = u32::try_from(cx.members.up() + 1).unwrap_or(u32::MAX);
     if cx.rng.random_range(0..nodes) >= DIALS_PER_CLUSTER {
         return;
     }
-    if let Some(entry) = cx.members.random(cx.rng, |entry| should_reconnect(entry, now)) {
+    // Members that died long ago must not delay the healing of a new partition.
+    let chosen = missing.choose_weighted(cx.rng, |entry| {
+        MAX_RECONNECT_INTERVAL.as_millis() / interval_for(entry, now).as_millis()
+    });
+    if let Ok(entry) = chosen {
         cx.counters.heal_attempts += 1;
         cx.act(Action::Dial { addrs: cx.dial_addresses(entry), member: None });
     }
@@ -64,9 +78,25 @@ fn should_reconnect(entry: &Entry, now: Instant) -> bool {
     }
 }
 
-fn set_timer(cx: &mut Context<'_>) {
-    let at = cx.now + cx.jittered(RECONNECT_INTERVAL);
+fn interval_for(missing: &Entry, now: Instant) -> Duration {
+    let interval = (now - missing.since) / ABSENCE_PER_INTERVAL;
+    interval.clamp(MIN_RECONNECT_INTERVAL, MAX_RECONNECT_INTERVAL)
+}
+
+fn set_timer(interval: Duration, cx: &mut Context<'_>) {
+    let at = cx.now + cx.jittered(interval);
     cx.timers.set(Timer::Reconnect, at);
+}
+
+/// A member cannot reach another one, which answers this node at an address that it does not name itself, such as that of a
+/// published port. Tells the member that address.
+pub(crate) fn introduce(target: &Entry, to: Id, cx: &mut Context<'_>) {
+    let Some(path) = target.path() else { return };
+    if !target.endpoints().contains(path) {
+        let introduction =
+            Introduction { name: target.name.clone(), endpoints: Endpoints::one(path) };
+        cx.send_to(to, Body::Introduce(introduction));
+    }
 }
 
 /// A member knows where another one answers that this node cannot reach. This node dials it there.

@@ -3,8 +3,8 @@
 //! [`Admission::check_sender`] checks the sender of a datagram, which is alive as it sends. [`Admission::check_update`] checks what it says of
 //! others. PROTOCOL.md lists the updates that are withheld, with the reasons, under "State of a member".
 
-use super::{Entry, LocalMember, Members, Peer};
-use crate::types::{Id, LAST_INCARNATION, Status};
+use super::{LocalMember, Members, Peer};
+use crate::types::{Id, LAST_INCARNATION};
 use crate::wire::Update;
 use crate::{Config, Counters, Instant, MemberState};
 
@@ -27,13 +27,13 @@ pub(crate) enum Verdict {
 /// The verdict about the sender of a datagram.
 #[derive(Debug)]
 pub(crate) enum SenderVerdict {
-    /// A member that is up. The datagram tells nothing new about it.
+    /// A member that is up.
     Member(Id),
-    /// The member table has to change first. If the update is not accepted, the rest of the datagram does not count.
+    /// A new process. If the update is not accepted, the rest of the datagram does not count.
     Update(Update, Verdict),
     /// The name has a newer session. The datagram is ignored, and its sender gets a Notice.
     StaleSession,
-    /// The member is down here. The datagram is ignored, and the member gets the chance to refute the Down.
+    /// The member is down here. The datagram may be old, so it is ignored. The member is back when it answers a probe.
     StillDown(Id),
 }
 
@@ -55,33 +55,24 @@ impl Admission<'_> {
         if peer.hash == self.local.hash || is_outdated {
             return SenderVerdict::StaleSession;
         }
-        let status = peer.status();
-        // Most datagrams have only the first endpoints of their sender. The others are known, or come in an update.
-        let mut endpoints = peer.endpoints();
         if let Some(entry) = entry
             && entry.id().session == peer.session
         {
-            let is_new = entry.accepts(peer.session, status);
-            if entry.is_up() && !is_new {
-                return SenderVerdict::Member(entry.id());
-            }
-            let has_waited = !peer.is_proved && self.may_be_outdated(status, entry);
-            if has_waited || !is_new {
-                // The member is down here, and this datagram may be old. If the member lives, it refutes the Down.
+            if !entry.is_up() {
                 return SenderVerdict::StillDown(entry.id());
             }
-            endpoints = entry.endpoints();
-            endpoints.follow(&peer.endpoints());
+            return SenderVerdict::Member(entry.id());
         }
-        let update = Update::new(peer.sender.name.clone(), peer.session, endpoints, status);
+        let update =
+            Update::new(peer.sender.name.clone(), peer.session, peer.endpoints(), peer.status());
         let verdict =
             if peer.is_proved { self.check(&update) } else { self.check_unverified(&update) };
         SenderVerdict::Update(update, verdict)
     }
 
     /// Checks an update that a member has sent about another one, and that is new here. Counts it if it is withheld.
-    pub(crate) fn check_update(&mut self, update: &Update, by: &Peer) -> Verdict {
-        let verdict = if self.is_plausible(update, by) {
+    pub(crate) fn check_update(&mut self, update: &Update) -> Verdict {
+        let verdict = if self.is_plausible(update) {
             self.check_unverified(update)
         } else {
             Verdict::Withheld
@@ -92,30 +83,18 @@ impl Admission<'_> {
         verdict
     }
 
-    fn is_plausible(&self, update: &Update, by: &Peer) -> bool {
+    fn is_plausible(&self, update: &Update) -> bool {
         let status = update.status();
-        match self.members.find(update.hash()) {
-            Some(entry) => {
-                if entry.id().session == update.session && self.may_be_outdated(status, entry) {
-                    return false;
-                }
-            }
-            None => {
-                // This node may have found the suspect down and forgotten it long ago.
-                if status.state == MemberState::Suspect {
-                    return false;
-                }
-            }
+        if status.state == MemberState::Suspect && self.members.find(update.hash()).is_none() {
+            // This node may have found the suspect down and forgotten it long ago.
+            return false;
         }
         if status.is_up() && status.incarnation > LAST_INCARNATION {
             // A member takes a new session before.
             return false;
         }
-        if update.endpoints.is_empty() {
-            // This node could not reach the member.
-            return false;
-        }
-        !self.is_unreliable(status, by)
+        // Without an endpoint, this node could not reach the member.
+        !update.endpoints.is_empty()
     }
 
     /// Checks an update from another member than the one that it is about, or from a member that may be invented.
@@ -157,28 +136,5 @@ impl Admission<'_> {
             return Verdict::Withheld;
         }
         Verdict::Accepted
-    }
-
-    /// Returns whether an update that a member is up again does not count. This node has just begun to receive again, so the update
-    /// may have waited while the member crashed.
-    fn may_be_outdated(&self, status: Status, entry: &Entry) -> bool {
-        status.is_up()
-            && !entry.is_up()
-            && self.local.health.is_catching_up(&self.config.detector, self.now)
-    }
-
-    /// Returns whether a report that a member is suspect or down does not count.
-    fn is_unreliable(&self, status: Status, by: &Peer) -> bool {
-        if matches!(status.state, MemberState::Alive | MemberState::Left) {
-            return false;
-        }
-        if self.local.health.is_catching_up(&self.config.detector, self.now) {
-            // This node has just begun to receive again, so the report may have waited.
-            return true;
-        }
-        let Some(accuser) = self.members.find(by.hash) else { return false };
-        // A suspect may hear nobody. And if the sender has refuted something since it wrote this, it may have been cut off.
-        accuser.state() == MemberState::Suspect
-            || by.sender.incarnation < accuser.status.incarnation
     }
 }

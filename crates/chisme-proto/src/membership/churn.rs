@@ -20,20 +20,11 @@ const HIGH_CHURN_DURATION: Duration = Duration::from_secs(3);
 /// How long high churn may last before this node slows down. Hundreds of nodes that start together need less time.
 const SLOWS_DOWN_AFTER: Duration = Duration::from_secs(5);
 
-/// A timer that fires at least this late shows that the host is overloaded.
-const OVERLOAD_THRESHOLD: Duration = Duration::from_millis(50);
-
-/// How long the host then counts as overloaded.
-const OVERLOAD_DURATION: Duration = Duration::from_secs(5);
-
 #[derive(Debug)]
 pub(crate) struct Churn {
     usual: TokenBucket,
     high_since: Instant,
     high_until: Instant,
-    overloaded_until: Instant,
-    /// When a timer was last late while churn was high.
-    late_in_churn: Option<Instant>,
 }
 
 impl Default for Churn {
@@ -43,8 +34,6 @@ impl Default for Churn {
             usual: TokenBucket::new(NORMAL_CHURN_RATE, start),
             high_since: start,
             high_until: start,
-            overloaded_until: start,
-            late_in_churn: None,
         }
     }
 }
@@ -61,28 +50,9 @@ impl Churn {
         self.high_until = now + HIGH_CHURN_DURATION;
     }
 
-    /// Notes by how much a timer is late.
-    pub(crate) fn note_timer_delay(&mut self, by: Duration, now: Instant) {
-        if by < OVERLOAD_THRESHOLD {
-            return;
-        }
-        self.overloaded_until = now + OVERLOAD_DURATION;
-        // A process that waits for a processor counts no joins meanwhile.
-        let was_high_when_due = now < self.high_until + by;
-        if was_high_when_due {
-            self.late_in_churn = Some(now);
-        }
-    }
-
-    /// Returns whether high churn has overloaded this host since a moment, or shortly before it.
-    pub(crate) fn has_overloaded_since(&self, since: Instant) -> bool {
-        self.late_in_churn.is_some_and(|late| late + OVERLOAD_DURATION >= since)
-    }
-
-    /// Returns whether this node forwards joins and compares digests less often: high churn lasts, or overloads the host.
+    /// Returns whether this node forwards joins and compares digests less often, because high churn lasts.
     pub(crate) fn slows_down(&self, now: Instant) -> bool {
-        let has_lasted = now - self.high_since >= SLOWS_DOWN_AFTER;
-        self.is_high(now) && (has_lasted || now < self.overloaded_until)
+        self.is_high(now) && now - self.high_since >= SLOWS_DOWN_AFTER
     }
 
     pub(crate) fn is_high(&self, now: Instant) -> bool {

@@ -2,15 +2,22 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use super::addresses::{AddressSet, Addresses};
-use crate::types::{Id, Index, NameHash, Status};
-use crate::wire::{PeerRef, Published, Update};
+use crate::types::{Id, Index, NameHash, ShortId, Status};
+use crate::wire::{Published, Update};
 use crate::{Endpoints, Instant, MemberState, NodeName, Session};
 
-/// How long after its return a member counts as hard to reach.
-const RECENT_RETURN_WINDOW: Duration = Duration::from_secs(300);
+/// Whether the endpoints of a member belong to its present incarnation. A member that moves raises its incarnation, and that
+/// may arrive before the broadcast with the new endpoints.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum EndpointsState {
+    Current,
+    /// The incarnation came without endpoints, as in foca's gossip.
+    Older,
+    /// The same, and a datagram of the member has shown that it has moved. The neighbours have yet to hear of that.
+    Moved,
+}
 
 /// A member, under the newest session that this node has accepted.
 #[derive(Clone, Debug)]
@@ -27,12 +34,9 @@ pub(crate) struct Entry {
     pub(crate) has_answered: bool,
     /// Whether nothing is known of the member yet, so that any status counts.
     pub(super) is_blank: bool,
-    /// Whether this process was down here, and has refuted that.
-    pub(crate) has_returned: bool,
+    pub(super) endpoints_state: EndpointsState,
     /// The record of this session, if the member has one and this node knows it.
     pub(crate) record: Option<Arc<Published>>,
-    /// Whether a process of this name was down here, or has left.
-    was_ever_gone: bool,
     /// The state that users saw last; none if the member was never up.
     pub(super) shown: Option<MemberState>,
     /// Since when this process is up, or is not. A suspicion does not change that.
@@ -51,9 +55,8 @@ impl Entry {
             status: Status::new(MemberState::Down, 0),
             has_answered: false,
             is_blank: true,
-            has_returned: false,
+            endpoints_state: EndpointsState::Current,
             record: None,
-            was_ever_gone: false,
             shown: None,
             since: Instant::default(),
         }
@@ -69,17 +72,20 @@ impl Entry {
         {
             self.change_addresses(|all| all.endpoints = endpoints);
         }
+        if is_newer {
+            self.endpoints_state = match endpoints {
+                Some(_) => EndpointsState::Current,
+                None => EndpointsState::Older,
+            };
+        }
         let old_status = self.status;
         self.session = id.session;
-        self.was_ever_gone |= !status.is_up();
         self.status = status;
         self.is_busy &= status.state == MemberState::Suspect;
         self.is_blank = false;
         if is_new_process {
             self.forget_process();
-        } else if !old_status.is_up() && status.is_up() {
-            self.has_returned |= self.was_ever_gone;
-        } else if !old_status.is_up() {
+        } else if !old_status.is_up() && !status.is_up() {
             // It stays down. The member has refuted the earlier incarnations.
             self.status.incarnation = status.incarnation.max(old_status.incarnation);
         }
@@ -88,7 +94,6 @@ impl Entry {
     /// The member is another process now, which has not answered yet.
     fn forget_process(&mut self) {
         self.has_answered = false;
-        self.has_returned = false;
         self.record = None;
         let endpoints = self.endpoints();
         self.addresses = AddressSet { endpoints, ..AddressSet::default() }.into();
@@ -141,11 +146,6 @@ impl Entry {
         self.state() == MemberState::Alive
     }
 
-    /// Returns whether this process was down here in the last minutes, and has refuted that. Then it may be hard to reach.
-    pub(crate) fn has_returned_lately(&self, now: Instant) -> bool {
-        self.has_returned && now.saturating_since(self.since) < RECENT_RETURN_WINDOW
-    }
-
     /// Returns the version of the record that this node knows, or 0.
     pub(crate) fn version(&self) -> u64 {
         self.record.as_ref().map_or(0, |published| published.stamp.version)
@@ -180,14 +180,8 @@ impl Entry {
         endpoints
     }
 
-    /// Returns the member as SWIM messages name it.
-    pub(crate) fn peer_ref(&self) -> PeerRef {
-        PeerRef { hash: self.hash(), session: self.session }
-    }
-
-    /// Returns an update that tells others of the member.
-    pub(crate) fn update(&self) -> Update {
-        self.update_with(self.status)
+    pub(crate) fn short_id(&self) -> ShortId {
+        ShortId::new(self.hash(), self.session)
     }
 
     /// Returns an update that says this of the member.
@@ -201,6 +195,18 @@ impl Entry {
             return session > self.session;
         }
         self.is_blank || status.replaces(self.status)
+    }
+
+    /// Returns whether an update has new endpoints for the incarnation that this node already knows.
+    pub(crate) fn accepts_endpoints(&self, update: &Update) -> bool {
+        if update.session != self.session || update.incarnation != self.status.incarnation {
+            return false;
+        }
+        match self.endpoints_state {
+            EndpointsState::Current => false,
+            EndpointsState::Older => update.endpoints != self.endpoints(),
+            EndpointsState::Moved => true,
+        }
     }
 }
 

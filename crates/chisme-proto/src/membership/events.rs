@@ -1,31 +1,6 @@
-//! Membership events: the view of each member that users have seen, and the events that change it.
+//! Membership events: what users are told when the view of a member changes.
 
-use std::sync::Arc;
-
-use super::Entry;
-use crate::types::Evidence;
-use crate::{Event, MemberState, MemberView, Record};
-
-impl Entry {
-    /// Returns the view of a member that users saw last; none if it was never up.
-    pub(crate) fn view(&self) -> Option<MemberView> {
-        let state = self.shown?;
-        let record = match &self.record {
-            Some(known) if state.is_up() => Arc::clone(&known.record),
-            _ => Record::nothing(),
-        };
-        Some(MemberView {
-            name: self.name.clone(),
-            state,
-            session: self.session,
-            endpoints: self.reachable_on(self.published_path()),
-            is_busy: self.is_busy,
-            is_forgotten: state == MemberState::Left && self.status.evidence == Evidence::User,
-            since: self.since,
-            record,
-        })
-    }
-}
+use crate::{DownCause, Event, MemberState, MemberView, Record};
 
 /// Returns the events that lead from one view of a member to the next.
 pub(super) fn events(old: Option<MemberView>, new: MemberView) -> Vec<Event> {
@@ -34,14 +9,12 @@ pub(super) fn events(old: Option<MemberView>, new: MemberView) -> Vec<Event> {
         // Another process has the name now.
         let mut events = Vec::new();
         if old.state.is_up() {
-            let state = MemberState::Down;
-            let record = Record::nothing();
-            let is_busy = false;
             events.push(Event::Down(MemberView {
-                state,
-                is_busy,
+                state: MemberState::Down,
+                is_busy: false,
+                down_cause: Some(DownCause::restarted()),
                 since: new.since,
-                record,
+                record: Record::nothing(),
                 ..old
             }));
         }

@@ -64,7 +64,12 @@ impl Order {
 
     /// Returns the list in which to search a hash.
     pub(super) fn list(&self, hash: NameHash) -> List<'_> {
-        List { rows: &self.lists[list_of(hash)], prefix: prefix_of(hash) }
+        self.list_with_prefix(prefix_of(hash))
+    }
+
+    /// Returns the list in which to search the hashes with these first 32 bits.
+    pub(super) fn list_with_prefix(&self, prefix: u32) -> List<'_> {
+        List { rows: &self.lists[(prefix >> (32 - LIST_BITS)) as usize], prefix }
     }
 
     /// Returns where a hash belongs. `is_before` says whether a member with the same prefix comes before it.

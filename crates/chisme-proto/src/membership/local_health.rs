@@ -1,82 +1,138 @@
-//! Local health: whether a fault is probably on this node's side (after Lifeguard: Dadgar, Phillips, Currey 2018).
+//! Local health: whether a fault is on this node's side (after Lifeguard: Dadgar, Phillips, Currey 2018).
 //!
-//! A node that receives nothing may be isolated, and a node whose Acks all arrive late may be overloaded. In both cases
-//! its suspicions last longer.
+//! | input | evidence | effect on the failure detector |
+//! |---|---|---|
+//! | stopped | a timer fired much too late | the stop counts towards no timeout |
+//! | deaf | no datagram for 2.5 probe periods | a suspicion starts again when the node hears somebody, and what has waited brings no member back |
+//! | late | two of the last three answers were slow | a suspicion lasts longer by that delay, and a failed probe starts no others |
 
 use std::time::Duration;
 
 use crate::types::NameHash;
 use crate::{Detector, Instant};
 
-/// Whether this node receives datagrams. While it receives none, it may be the one that is cut off.
+/// A moment on a clock that stands still while this process is stopped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct RunTime(Instant);
+
+impl std::ops::Add<Duration> for RunTime {
+    type Output = Self;
+
+    fn add(self, duration: Duration) -> Self {
+        Self(self.0 + duration)
+    }
+}
+
+impl std::ops::Sub for RunTime {
+    type Output = Duration;
+
+    /// Returns zero if `earlier` is later.
+    fn sub(self, earlier: Self) -> Duration {
+        self.0 - earlier.0
+    }
+}
+
+/// What this node knows of its own ability to judge others.
 #[derive(Debug)]
 pub(crate) struct LocalHealth {
-    pub(crate) last: Instant,
-    /// The member that this node heard last.
-    pub(crate) from: Option<NameHash>,
-    /// Since when it has received datagrams without a long silence.
-    pub(crate) since: Instant,
-    started: Instant,
+    probe_period: Duration,
+    /// For how long this process has been stopped in all.
+    stopped_for: Duration,
+    /// When the last valid datagram arrived, and from whom.
+    last_heard: Instant,
+    last_sender: Option<NameHash>,
+    /// When this node last stopped being deaf.
+    hears_since: Option<RunTime>,
+    /// When a member last answered a probe of any kind.
+    last_answer: Option<RunTime>,
+    /// From the first copy of a probe to its first answer, for the last three probes.
+    delays: [Duration; 3],
 }
 
 impl LocalHealth {
-    pub(super) const fn new(now: Instant) -> Self {
-        Self { last: now, from: None, since: now, started: now }
-    }
-
-    /// A valid datagram has arrived. Returns whether that ended a long silence.
-    pub(crate) fn heard(&mut self, from: NameHash, settings: &Detector, now: Instant) -> bool {
-        let ends_silence = self.is_silent(settings, now);
-        if ends_silence {
-            self.since = now;
+    pub(super) const fn new(settings: &Detector, now: Instant) -> Self {
+        Self {
+            probe_period: settings.probe_period,
+            stopped_for: Duration::ZERO,
+            last_heard: now,
+            last_sender: None,
+            hears_since: None,
+            last_answer: None,
+            delays: [Duration::ZERO; 3],
         }
-        self.last = now;
-        self.from = Some(from);
-        ends_silence
     }
 
-    /// Returns whether this node has received nothing for a long time.
-    pub(crate) fn is_silent(&self, settings: &Detector, now: Instant) -> bool {
-        now.saturating_since(self.last) >= isolation_timeout(settings)
+    /// This process was stopped for this time.
+    pub(crate) fn note_stop(&mut self, stop: Duration) {
+        self.stopped_for += stop;
     }
 
-    /// Returns whether datagrams may have waited for this node to read them, so that they are outdated.
-    pub(crate) fn is_catching_up(&self, settings: &Detector, now: Instant) -> bool {
-        self.since > self.started && now.saturating_since(self.since) < settings.probe_period
-    }
-}
-
-/// Returns how long a node must have heard nothing until it may be the one that is cut off.
-pub(crate) fn isolation_timeout(settings: &Detector) -> Duration {
-    settings.probe_period * 5 / 2
-}
-
-/// The delays of the last three answers, in time or not. If two of them were late, this node probably reads late
-/// itself.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct AckDelays {
-    last: [Duration; 3],
-    measured_at: Instant,
-}
-
-impl AckDelays {
-    /// From the first copy of a probe to its first answer.
-    pub(crate) fn measured(&mut self, round_trip: Duration, now: Instant) {
-        self.last = [self.last[1], self.last[2], round_trip];
-        self.measured_at = now;
+    /// A valid datagram has arrived.
+    pub(crate) fn note_datagram(&mut self, from: NameHash, now: Instant) {
+        if self.is_deaf(now) {
+            self.hears_since = Some(self.run_time(now));
+        }
+        self.last_heard = now;
+        self.last_sender = Some(from);
     }
 
-    pub(crate) fn usual(&self) -> Duration {
-        let mut last = self.last;
-        last.sort_unstable();
-        last[1]
+    /// A member has answered a probe of this node.
+    pub(crate) fn note_answer(&mut self, now: Instant) {
+        self.last_answer = Some(self.run_time(now));
     }
 
-    /// Returns how late an answer to a probe may come that was sent at `since`. A single late answer counts if it came after
-    /// that: perhaps this node has just begun to read late.
-    pub(crate) fn for_probe_since(&self, since: Instant) -> Duration {
-        let usual = self.usual();
-        if self.measured_at < since { usual } else { usual.max(self.last[2]) }
+    /// The first answer to a probe came after this time.
+    pub(crate) const fn note_delay(&mut self, delay: Duration) {
+        self.delays = [self.delays[1], self.delays[2], delay];
+    }
+
+    /// Returns the present moment without the stops of this process.
+    pub(crate) fn run_time(&self, now: Instant) -> RunTime {
+        RunTime(Instant::default() + (now - (Instant::default() + self.stopped_for)))
+    }
+
+    /// Returns when a moment comes, unless this process is stopped again.
+    pub(crate) fn instant_of(&self, time: RunTime) -> Instant {
+        time.0 + self.stopped_for
+    }
+
+    /// Returns after which silence a node may be the one that is cut off.
+    pub(crate) fn isolation_timeout(&self) -> Duration {
+        self.probe_period * 5 / 2
+    }
+
+    pub(crate) fn is_deaf(&self, now: Instant) -> bool {
+        now - self.last_heard >= self.isolation_timeout()
+    }
+
+    /// Returns the last moment at which this node was deaf.
+    pub(crate) fn last_deaf(&self, now: Instant) -> Option<RunTime> {
+        if self.is_deaf(now) { Some(self.run_time(now)) } else { self.hears_since }
+    }
+
+    /// Returns whether this node was deaf a moment ago, so that the datagrams that it reads may have waited in a buffer.
+    pub(crate) fn is_catching_up(&self, now: Instant) -> bool {
+        self.hears_since.is_some_and(|since| self.run_time(now) - since < self.probe_period)
+    }
+
+    /// Returns how late answers reach this node: the median of the last three delays.
+    pub(crate) fn lateness(&self) -> Duration {
+        let mut delays = self.delays;
+        delays.sort_unstable();
+        delays[1]
+    }
+
+    /// Returns for how long no member has answered a probe. None if no member ever has.
+    pub(crate) fn unanswered_for(&self, now: Instant) -> Option<Duration> {
+        Some(self.run_time(now) - self.last_answer?)
+    }
+
+    pub(crate) const fn last_heard(&self) -> Instant {
+        self.last_heard
+    }
+
+    pub(crate) const fn last_sender(&self) -> Option<NameHash> {
+        self.last_sender
     }
 }
 
@@ -88,12 +144,38 @@ mod tests {
         Duration::from_millis(n)
     }
 
+    fn at(millis: u64) -> Instant {
+        Instant::default() + ms(millis)
+    }
+
+    fn healthy() -> LocalHealth {
+        LocalHealth::new(&Detector::default(), at(0))
+    }
+
     #[test]
-    fn two_of_three_late_acks_raise_the_usual_delay() {
-        let mut ack_delays = AckDelays::default();
-        for (round_trip, usual) in [(1, 0), (900, 1), (2, 2), (700, 700), (800, 700), (1, 700)] {
-            ack_delays.measured(ms(round_trip), Instant::default());
-            assert_eq!(ack_delays.usual(), ms(usual), "after {round_trip}");
+    fn two_of_three_slow_answers_make_a_node_late() {
+        let mut health = healthy();
+        for (delay, lateness) in [(1, 0), (900, 1), (2, 2), (700, 700), (800, 700), (1, 700)] {
+            health.note_delay(ms(delay));
+            assert_eq!(health.lateness(), ms(lateness), "after {delay}");
         }
+    }
+
+    #[test]
+    fn stops_do_not_count_as_run_time() {
+        let mut health = healthy();
+        let deadline = health.run_time(at(1_000)) + ms(2_000);
+        health.note_stop(ms(5_000));
+        assert_eq!(deadline - health.run_time(at(6_500)), ms(1_500));
+        assert_eq!(health.instant_of(deadline), at(8_000));
+    }
+
+    #[test]
+    fn deafness_ends_with_the_next_datagram() {
+        let mut health = healthy();
+        assert!(!health.is_deaf(at(2_499)) && health.is_deaf(at(2_500)));
+        health.note_datagram(NameHash::default(), at(4_000));
+        assert_eq!(health.last_deaf(at(4_999)), Some(health.run_time(at(4_000))));
+        assert!(health.is_catching_up(at(4_999)) && !health.is_catching_up(at(5_000)));
     }
 }

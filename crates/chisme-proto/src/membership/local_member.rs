@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 use super::Entry;
 use super::clock::Clock;
 use super::local_health::LocalHealth;
-use crate::types::{Incarnation, NameHash, Status, is_usable};
+use crate::types::{Incarnation, NameHash, ShortId, Status, is_usable};
 use crate::wire::envelope::{MAX_BODY, MAX_DATAGRAM};
-use crate::wire::{PeerRef, SECTION_HEADER_LEN, Sender, Update};
-use crate::{Endpoints, Identity, Instant, MemberState, NodeName, Session};
+use crate::wire::{SECTION_HEADER_LEN, Sender, Update};
+use crate::{Detector, Endpoints, Identity, Instant, MemberState, NodeName, Session};
 
 /// The data of this node that all components may read.
 #[derive(Debug)]
@@ -35,7 +35,7 @@ pub(crate) struct LocalMember {
 }
 
 impl LocalMember {
-    pub(crate) fn new(identity: Identity, now: Instant) -> Self {
+    pub(crate) fn new(identity: Identity, settings: &Detector, now: Instant) -> Self {
         let Identity { name, session, endpoints } = identity;
         Self {
             hash: NameHash::of(&name),
@@ -50,7 +50,7 @@ impl LocalMember {
             record_version: 0,
             record_len: 0,
             clock: Clock::new(session.unix_millis(), now),
-            health: LocalHealth::new(now),
+            health: LocalHealth::new(settings, now),
             mtu: MAX_DATAGRAM,
         }
     }
@@ -61,9 +61,8 @@ impl LocalMember {
         Update::new(self.name.clone(), self.session, self.endpoints, alive)
     }
 
-    /// Returns this node as SWIM messages name it.
-    pub(crate) const fn peer_ref(&self) -> PeerRef {
-        PeerRef { hash: self.hash, session: self.session }
+    pub(crate) const fn short_id(&self) -> ShortId {
+        ShortId::new(self.hash, self.session)
     }
 
     pub(crate) fn as_sender(&self) -> Sender {

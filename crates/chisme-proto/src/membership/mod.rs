@@ -29,7 +29,7 @@ mod tombstones;
 
 pub(crate) use churn::Churn;
 pub(crate) use entry::Entry;
-pub(crate) use local_health::{AckDelays, isolation_timeout};
+pub(crate) use local_health::RunTime;
 pub(crate) use local_member::LocalMember;
 pub(crate) use peer::Peer;
-pub(crate) use table::{Members, StatusChange};
+pub(crate) use table::{Details, Members, StatusChange};

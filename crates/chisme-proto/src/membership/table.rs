@@ -12,12 +12,15 @@ use rand::rngs::ChaCha8Rng;
 use rand::seq::IndexedRandom;
 
 use super::addresses::AddressSet;
+use super::entry::EndpointsState;
 use super::events::events;
 use super::hash_order::{List, Order, Position, grow};
 use super::{Churn, Entry};
-use crate::types::{BucketSet, Digests, Id, Index, NameHash, Status};
-use crate::wire::{PeerRef, Published, Update};
-use crate::{Endpoints, Event, Instant, MemberState, MemberView, NodeName, Session};
+use crate::types::{BucketSet, Digests, Id, Index, NameHash, ShortId, Status};
+use crate::wire::{Published, Update};
+use crate::{
+    DownCause, Endpoints, Event, Instant, MemberState, MemberView, NodeName, Record, Session,
+};
 
 /// How often a random member is drawn until its path is known.
 const MAX_PATH_DRAWS: usize = 4;
@@ -25,12 +28,25 @@ const MAX_PATH_DRAWS: usize = 4;
 /// How many places are drawn before all members are searched.
 const MAX_RANDOM_DRAWS: usize = 32;
 
+/// What may come with a new status.
+#[derive(Debug, Default)]
+pub(crate) struct Details {
+    /// They count if the session or the incarnation is new: only the member itself begins one.
+    pub(crate) endpoints: Option<Endpoints>,
+    /// It counts if the member goes down.
+    pub(crate) cause: Option<DownCause>,
+}
+
 /// A change of the status of a member.
 #[derive(Debug)]
 pub(crate) struct StatusChange {
     pub(crate) id: Id,
     pub(crate) status: Status,
     pub(crate) was_up: bool,
+    /// The process that had the name before. It is the same one, unless the member has restarted.
+    pub(crate) previous: ShortId,
+    /// Whether the member names other endpoints than before.
+    pub(crate) has_moved: bool,
     /// Whether the set of members that are up has changed. Their sessions belong to it.
     pub(crate) changes_who_is_up: bool,
     /// Whether a process is new here, or has left. Other changes come from failures, or refute them.
@@ -50,12 +66,16 @@ pub(crate) struct Members {
     free: Vec<Index>,
     /// The number of members that are up.
     up: usize,
-    /// The number of those that have answered this node.
+    /// The most members that were ever up at the same time.
+    pub(super) peak: usize,
+    /// The number of those up that have answered this node.
     answered: usize,
     /// The digests of all that are up.
     digests: Digests,
     /// The members that are down or have left, each with the value that `tombstone_clock` had then.
     pub(super) tombstones: BTreeMap<Index, u64>,
+    /// Why members are down. In an entry, this would double its size.
+    pub(super) causes: BTreeMap<Index, DownCause>,
     /// How often a member was found down or left.
     pub(super) tombstone_clock: u64,
     pub(crate) churn: Churn,
@@ -115,7 +135,9 @@ impl Members {
                 // Another name has the same prefix.
                 entry = self.find(update.hash());
             }
-            if entry.is_none_or(|entry| entry.accepts(update.session, update.status())) {
+            if entry.is_none_or(|entry| {
+                entry.accepts(update.session, update.status()) || entry.accepts_endpoints(update)
+            }) {
                 new_updates.push(update);
             }
         }
@@ -127,9 +149,30 @@ impl Members {
         self.find(hash).filter(|entry| entry.session == session)
     }
 
-    /// Returns the member that a message names, if this node knows it in that session.
-    pub(crate) fn named(&self, peer: &PeerRef) -> Option<&Entry> {
-        self.in_session(peer.hash, peer.session)
+    /// Returns the process that a message names, if this node knows it.
+    pub(crate) fn named(&self, id: ShortId) -> Option<&Entry> {
+        for index in self.order.list_with_prefix(id.hash_prefix()).candidates() {
+            if let Some(entry) = self.at(index)
+                && entry.short_id() == id
+            {
+                return Some(entry);
+            }
+        }
+        None
+    }
+
+    /// Returns why a member is down.
+    pub(crate) fn cause(&self, entry: &Entry) -> Option<&DownCause> {
+        self.causes.get(&entry.index)
+    }
+
+    /// Returns an update that tells others of a member.
+    pub(crate) fn update_about(&self, entry: &Entry) -> Update {
+        let update = entry.update_with(entry.status);
+        match self.cause(entry) {
+            Some(cause) => update.with_cause(cause.clone()),
+            None => update,
+        }
     }
 
     /// Returns where a name hash belongs in the order.
@@ -191,11 +234,7 @@ impl Members {
     }
 
     /// Returns a random member among those that are wanted, each with the same chance.
-    pub(crate) fn random(
-        &self,
-        rng: &mut ChaCha8Rng,
-        wanted: impl Fn(&Entry) -> bool,
-    ) -> Option<&Entry> {
+    fn random(&self, rng: &mut ChaCha8Rng, wanted: impl Fn(&Entry) -> bool) -> Option<&Entry> {
         let all: Vec<&Entry> =
             self.entries.iter().flatten().filter(|entry| wanted(entry)).collect();
         all.choose(rng).copied()
@@ -245,13 +284,12 @@ impl Members {
         id
     }
 
-    /// Applies an update about `id`, unless what is known has precedence. `endpoints` count if the session or the
-    /// incarnation is new: only the member itself begins one.
+    /// Applies an update about `id`, unless what is known has precedence.
     pub(crate) fn apply(
         &mut self,
         id: Id,
         status: Status,
-        endpoints: Option<Endpoints>,
+        Details { endpoints, cause }: Details,
         now: Instant,
     ) -> Option<StatusChange> {
         let entry = self.at(id.index)?;
@@ -259,7 +297,9 @@ impl Members {
             return None;
         }
         let old_session = entry.session;
-        let old_view = entry.view();
+        let old_endpoints = entry.endpoints();
+        let previous = entry.short_id();
+        let old_view = self.view(entry);
         let was_up = entry.is_up();
         let is_blank = entry.is_blank;
         let is_join = status.is_up() && (is_blank || old_session != id.session);
@@ -274,12 +314,23 @@ impl Members {
             self.tombstone_clock += 1;
             self.tombstones.insert(id.index, self.tombstone_clock);
         }
+        if status.state != MemberState::Down || old_session != id.session {
+            self.causes.remove(&id.index);
+        }
+        if let Some(cause) = cause {
+            self.causes.entry(id.index).or_insert(cause);
+        }
         self.change(id.index, |entry| entry.apply(id, status, endpoints));
-        let status = self.at(id.index)?.status;
+        self.peak = self.peak.max(self.up);
+        let entry = self.at(id.index)?;
+        let status = entry.status;
+        let has_moved = entry.endpoints() != old_endpoints;
         Some(StatusChange {
             id,
             status,
             was_up,
+            previous,
+            has_moved,
             changes_who_is_up: old_session != id.session || was_up != status.is_up(),
             is_join_or_leave,
             events: self.publish(id.index, old_view, now),
@@ -300,9 +351,21 @@ impl Members {
         if entry.endpoints() == all || all.is_empty() {
             return Vec::new();
         }
-        let old_view = entry.view();
+        let old_view = self.view(entry);
         self.change_addresses(id, |addresses| addresses.endpoints = all);
+        if let Some(entry) = self.at_mut(id.index)
+            && entry.endpoints_state == EndpointsState::Older
+        {
+            entry.endpoints_state = EndpointsState::Moved;
+        }
         self.publish(id.index, old_view, now)
+    }
+
+    /// The endpoints of a member are those of its present incarnation.
+    pub(crate) fn confirm_endpoints(&mut self, id: &Id) {
+        if let Some(entry) = self.at_mut(id.index) {
+            entry.endpoints_state = EndpointsState::Current;
+        }
     }
 
     /// A member answers at `path`. Returns whether users have to be told, now or later: they would see its endpoints in another
@@ -328,7 +391,7 @@ impl Members {
     /// Users may know the path of a member now. Returns what they are told.
     pub(crate) fn publish_path(&mut self, id: &Id, now: Instant) -> Vec<Event> {
         let Some(entry) = self.exactly(id) else { return Vec::new() };
-        let old_view = entry.view();
+        let old_view = self.view(entry);
         self.change_addresses(id, |all| all.published_path = all.path);
         self.publish(id.index, old_view, now)
     }
@@ -392,19 +455,41 @@ impl Members {
         self.order.remove(self.position(hash));
         self.entries[index.place()] = None;
         self.tombstones.remove(&index);
+        self.causes.remove(&index);
         self.free.push(index.next());
     }
 
     /// A member has another record. Returns what users are told of it.
     pub(crate) fn update_record(&mut self, id: &Id, published: Arc<Published>) -> Option<Event> {
         self.change(id.index, |entry| entry.record = Some(published));
-        let view = self.at(id.index)?.view()?;
+        let view = self.view(self.at(id.index)?)?;
         if view.state.is_up() { Some(Event::Updated(view)) } else { None }
     }
 }
 
 /// What users see.
 impl Members {
+    /// Returns the view of a member that users saw last; none if it was never up.
+    pub(crate) fn view(&self, entry: &Entry) -> Option<MemberView> {
+        let state = entry.shown?;
+        let record = match &entry.record {
+            Some(known) if state.is_up() => Arc::clone(&known.record),
+            _ => Record::nothing(),
+        };
+        let down_cause = if state == MemberState::Down { self.cause(entry).cloned() } else { None };
+        Some(MemberView {
+            name: entry.name.clone(),
+            state,
+            session: entry.session,
+            endpoints: entry.reachable_on(entry.published_path()),
+            is_busy: entry.is_busy,
+            is_forgotten: state == MemberState::Left && entry.status.is_forgotten,
+            down_cause,
+            since: entry.since,
+            record,
+        })
+    }
+
     /// The kernel of a suspect answers. Returns the event if that is new.
     pub(crate) fn set_busy(&mut self, id: &Id) -> Option<Event> {
         let entry = self.at_mut(id.index)?;
@@ -412,7 +497,7 @@ impl Members {
             return None;
         }
         entry.is_busy = true;
-        entry.view().map(Event::Busy)
+        self.view(self.at(id.index)?).map(Event::Busy)
     }
 
     /// Publishes a member as it is now. Returns the events that lead there from what users saw before.
@@ -432,7 +517,8 @@ impl Members {
         {
             entry.since = old.since;
         }
-        let Some(view) = entry.view() else { return Vec::new() };
+        let view = self.at(index).and_then(|entry| self.view(entry));
+        let Some(view) = view else { return Vec::new() };
         events(old_view, view)
     }
 }

@@ -7,7 +7,7 @@ use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
 
 use super::*;
-use crate::types::{BucketBits, BucketSet, Digests, Evidence, Id, NameHash, Status};
+use crate::types::{BucketBits, BucketSet, Digests, Id, NameHash, Status};
 use crate::wire::{Published, Stamp};
 use crate::{Endpoints, Event, Instant, MemberState, NodeName, Record, Session};
 
@@ -16,7 +16,7 @@ const fn at(second: u64) -> Instant {
 }
 
 fn apply(members: &mut Members, id: Id, state: MemberState, incarnation: u16) -> bool {
-    members.apply(id, Status::new(state, incarnation), None, at(0)).is_some()
+    members.apply(id, Status::new(state, incarnation), Details::default(), at(0)).is_some()
 }
 
 fn one_member() -> (Members, Id) {
@@ -67,13 +67,13 @@ fn higher_incarnation_takes_a_down_back() {
 #[test]
 fn user_can_forget_a_member_that_is_down() {
     let (mut members, id) = one_member();
-    let forgotten = Status::down(1, Evidence::User);
+    let forgotten = Status::forgotten(1);
     let shown = |members: &Members| members.exactly(&id).expect("it is there").status.shown();
     assert!(apply(&mut members, id, MemberState::Down, 1));
-    assert!(members.apply(id, forgotten, None, at(0)).is_some());
+    assert!(members.apply(id, forgotten, Details::default(), at(0)).is_some());
     assert_eq!(shown(&members), MemberState::Left);
     assert!(!apply(&mut members, id, MemberState::Down, 1));
-    assert!(members.apply(id, forgotten, None, at(0)).is_none());
+    assert!(members.apply(id, forgotten, Details::default(), at(0)).is_none());
     assert!(apply(&mut members, id, MemberState::Alive, 2), "it was there after all");
 }
 
@@ -113,12 +113,12 @@ fn reused_index_does_not_match_old_member() {
 fn published_view_follows_reported_events() {
     let (mut members, id) = one_member();
     let shown = |members: &Members| {
-        let view = members.at(id.index).and_then(Entry::view);
+        let view = members.at(id.index).and_then(|entry| members.view(entry));
         view.map(|view| (view.state, view.session, view.endpoints, view.since))
     };
     assert_eq!(shown(&members), None);
     let alive = Status::new(MemberState::Alive, 0);
-    let change = members.apply(id, alive, None, at(1)).expect("it is new");
+    let change = members.apply(id, alive, Details::default(), at(1)).expect("it is new");
     assert!(matches!(change.events[..], [Event::Up(_)]));
     assert_eq!(
         shown(&members),
@@ -127,7 +127,7 @@ fn published_view_follows_reported_events() {
     let moved = Endpoints::one("10.0.0.1:1".parse().expect("valid"));
     assert!(matches!(members.follow(&id, &moved, at(2))[..], [Event::Updated(_)]));
     let next = Id { session: Session::from_u64(6), ..id };
-    let change = members.apply(next, alive, None, at(3)).expect("it is newer");
+    let change = members.apply(next, alive, Details::default(), at(3)).expect("it is newer");
     assert!(
         matches!(&change.events[..], [Event::Down(old), Event::Up(_)] if old.session == id.session)
     );
@@ -165,37 +165,29 @@ fn names_with_half_a_hash_in_common_are_told_apart() {
 fn random_member_choice_is_uniform() {
     const DRAWS: usize = 400;
     let mut rng = ChaCha8Rng::from_seed([3; 32]);
-    let mut members = Members::new();
-    for n in 1..=200 {
-        let name = NodeName::parse(&format!("n{n}@host")).expect("valid");
-        members.insert(name, Session::from_u64(1), Endpoints::default());
-    }
-    for wanted in [1..=200, 70..=71, 5..=5] {
-        let places = wanted.clone();
-        let is_wanted = move |entry: &Entry| places.contains(&entry.id().index.place());
-        let count = wanted.count();
-        let mut drawn = BTreeMap::new();
-        for _ in 0..DRAWS * count {
-            let entry = members.random(&mut rng, &is_wanted).expect("there is one");
-            *drawn.entry(entry.id().index.place()).or_insert(0_usize) += 1;
+    // If few members are up, random places rarely have one, and the table is searched instead.
+    for up in [1..=200, 1..=5, 70..=71, 5..=5] {
+        let mut members = Members::new();
+        let mut ids = Vec::new();
+        for n in 1..=200 {
+            let name = NodeName::parse(&format!("n{n}@host")).expect("valid");
+            let id = members.insert(name, Session::from_u64(1), Endpoints::default());
+            if up.contains(&n) {
+                ids.push(id);
+            }
         }
-        assert_eq!(drawn.len(), count, "{drawn:?}");
+        assert!(members.random_reached(&mut rng).is_none());
+        ids.iter().for_each(|&id| assert!(apply(&mut members, id, MemberState::Alive, 0)));
+        let mut drawn = BTreeMap::new();
+        for _ in 0..DRAWS * ids.len() {
+            let entry = members.random_reached(&mut rng).expect("there is one");
+            assert!(entry.is_up());
+            *drawn.entry(entry.id().index).or_insert(0_usize) += 1;
+        }
+        assert_eq!(drawn.len(), ids.len(), "{drawn:?}");
         // Six standard deviations of a binomial distribution.
-        let off = |times: &usize| times.abs_diff(DRAWS) > 120;
-        assert!(!drawn.values().any(off), "{drawn:?}");
+        assert!(drawn.values().all(|times| times.abs_diff(DRAWS) <= 120), "{drawn:?}");
     }
-    assert!(members.random(&mut rng, |_| false).is_none());
-
-    assert!(members.random_reached(&mut rng).is_none());
-    let up: Vec<Id> = members.iter().map(Entry::id).take(5).collect();
-    up.iter().for_each(|&id| assert!(apply(&mut members, id, MemberState::Alive, 0)));
-    let mut drawn = BTreeMap::new();
-    for _ in 0..DRAWS * up.len() {
-        let id = members.random_reached(&mut rng).expect("five are up").id();
-        assert!(up.contains(&id));
-        *drawn.entry(id.index).or_insert(0_usize) += 1;
-    }
-    assert!(drawn.len() == 5 && drawn.values().all(|times| times.abs_diff(DRAWS) <= 120));
 }
 
 proptest! {

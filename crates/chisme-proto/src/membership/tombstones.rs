@@ -18,9 +18,10 @@ impl Members {
         self.tombstones.keys().filter_map(|index| self.at(*index))
     }
 
-    /// Returns the limit of tombstones.
+    /// Returns the limit of tombstones. It has room for all members that were up at the same time: if a node forgot a dead member
+    /// too early, the pages of a slower survivor would bring it back (`power-failure`).
     pub(crate) fn max_tombstones(&self) -> usize {
-        MIN_TOMBSTONES.max(self.up() + 1)
+        MIN_TOMBSTONES.max(self.peak + 1)
     }
 
     /// Returns the tombstone to forget first: the oldest of a member that left, else the oldest of all.

@@ -63,8 +63,7 @@ impl Node {
             self.start_session_above(self.local.session);
         } else {
             // As if somebody had suspected this node.
-            self.local.incarnation = self.components.swim.refute(self.local.incarnation);
-            self.announce();
+            self.raise_incarnation_above(self.local.incarnation);
         }
         self.output(Output::Event(Event::SelfUpdated(self.local())));
     }

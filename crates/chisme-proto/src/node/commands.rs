@@ -3,7 +3,7 @@
 use super::{Node, Phase};
 use crate::context::{Spread, Timer};
 use crate::membership::Churn;
-use crate::types::{Evidence, NameHash, Status};
+use crate::types::{NameHash, Status};
 use crate::wire::Update;
 use crate::{Command, Event, Identity, MemberState, NodeName, Output, RecordEdit, RequestId};
 
@@ -50,7 +50,7 @@ impl Node {
     fn forget(&mut self, name: &NodeName) {
         let Some(entry) = self.members.find(NameHash::of(name)) else { return };
         if entry.state() == MemberState::Down {
-            self.apply(entry.id(), Status::down(entry.status.incarnation, Evidence::User));
+            self.apply(entry.id(), Status::forgotten(entry.status.incarnation));
         }
     }
 

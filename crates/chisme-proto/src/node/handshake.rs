@@ -42,9 +42,7 @@ impl Node {
         let welcome = Body::Welcome(Welcome { nonce: proof.nonce });
         self.send(peer.from, peer.session, &welcome, Carrier::Datagram);
         // The newcomer asks for what it lacks, and tells what this node lacks.
-        if let Some(id) = self.admit_proven(&peer) {
-            self.components.broadcast.welcomed(id, self.now);
-        }
+        self.admit_proven(&peer);
     }
 
     pub(super) fn handle_welcome(&mut self, peer: &Peer, welcome: &Welcome) {
@@ -74,6 +72,8 @@ impl Node {
         self.set_endpoints(&id, peer.sender.endpoints);
         self.set_path(id, peer.from);
         self.member_answered(&id);
+        // The newcomer may be at either end: members dial a node that has restarted.
+        self.components.broadcast.welcomed(id, self.now);
         Some(id)
     }
 }

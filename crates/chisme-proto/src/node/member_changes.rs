@@ -3,13 +3,12 @@
 use std::net::SocketAddr;
 
 use super::{Components, Node};
-use crate::context::{Audience, Context, Spread, Timer};
-use crate::gossip::broadcast;
+use crate::context::{Context, Spread};
 use crate::join::reconnect;
-use crate::membership::StatusChange;
-use crate::types::{Id, Status};
+use crate::membership::{Details, StatusChange};
+use crate::types::{Id, Incarnation, Status};
 use crate::wire::Update;
-use crate::{Endpoints, Output};
+use crate::{DownCause, Endpoints, MemberState, Output};
 
 impl Node {
     /// Applies an update that admission has accepted.
@@ -18,47 +17,32 @@ impl Node {
             Some(entry) => Id { session: update.session, index: entry.id().index },
             None => self.members.insert(update.name.clone(), update.session, update.endpoints),
         };
-        self.apply_update(id, update.status(), Some(update.endpoints), spread);
+        let details = Details { endpoints: Some(update.endpoints), cause: update.cause().cloned() };
+        self.apply_update(id, update.status(), details, spread);
         id
     }
 
     /// Changes the status of a member, and spreads the change.
     pub(super) fn apply(&mut self, id: Id, status: Status) {
-        self.apply_update(id, status, None, Spread::Yes);
+        self.apply_update(id, status, Details::default(), Spread::Yes);
+    }
+
+    /// Marks a member as down, and spreads that.
+    pub(super) fn declare_down(&mut self, id: Id, incarnation: Incarnation, cause: DownCause) {
+        let details = Details { endpoints: None, cause: Some(cause) };
+        self.apply_update(id, Status::new(MemberState::Down, incarnation), details, Spread::Yes);
     }
 
     /// Changes the status of a member, unless what is known has precedence. The member table decides that. Then foca and the
     /// other components follow.
-    fn apply_update(
-        &mut self,
-        id: Id,
-        status: Status,
-        endpoints: Option<Endpoints>,
-        spread: Spread,
-    ) {
-        if self.components.swim.is_full(self.members.places()) {
-            self.run(|components, cx| components.swim.restart(cx));
-        }
-        let Some(mut change) = self.members.apply(id, status, endpoints, self.now) else { return };
+    fn apply_update(&mut self, id: Id, status: Status, details: Details, spread: Spread) {
+        let Some(mut change) = self.members.apply(id, status, details, self.now) else { return };
         if !change.was_up && status.is_up() && self.members.up() > self.config.max_members {
             self.note_over_limit();
         }
-        let audience = match spread {
-            Spread::Yes => self.run(|_, cx| broadcast::audience(&change, cx)),
-            Spread::No => Audience::Nobody,
-        };
-        if let Some(member) = self.members.exactly(&id) {
-            let swim = &mut self.components.swim;
-            if change.was_up && change.changes_who_is_up && swim.may_keep(member) {
-                // Another process may have the name now.
-                swim.forget(id.index);
-            }
-            swim.apply(member, audience);
-            swim.limit_members(&self.members);
-        }
         let events = std::mem::take(&mut change.events);
         self.publish(events);
-        self.run(|components, cx| components.on_change(&change, cx));
+        self.run(|components, cx| components.on_change(&change, spread, cx));
         self.forget_tombstones();
     }
 
@@ -76,20 +60,13 @@ impl Node {
     /// A member has answered a probe of this node, so no other member can have invented it.
     pub(super) fn member_answered(&mut self, id: &Id) {
         self.members.note_answer(id);
-        self.run(|components, cx| {
-            components.quorum.answered(cx);
-            components.verifier.learn_kernel(id, cx);
-        });
-        self.end_probe_as_answered(id);
+        self.note_answer();
     }
 
-    /// If foca probes this member, the probe has an answer.
-    pub(super) fn end_probe_as_answered(&mut self, id: &Id) {
-        let Some(member) = self.members.exactly(id) else { return };
-        if member.is_up() && self.components.swim.is_probing(member) {
-            self.components.swim.end_probe_as_answered(member);
-            self.timers.clear(Timer::Relays);
-        }
+    /// Somebody has answered this node, so it is not cut off.
+    pub(super) fn note_answer(&mut self) {
+        self.local.health.note_answer(self.now);
+        self.run(|components, cx| components.quorum.answered(cx));
     }
 
     /// A member names all its endpoints.
@@ -126,12 +103,15 @@ impl Node {
 
 impl Components {
     /// Hands a change to the components that need it.
-    fn on_change(&mut self, change: &StatusChange, cx: &mut Context<'_>) {
+    fn on_change(&mut self, change: &StatusChange, spread: Spread, cx: &mut Context<'_>) {
+        self.schedule.start(cx);
+        self.swim.on_change(change, spread, cx);
         self.verifier.on_change(change, cx);
         self.anti_entropy.on_change(change, cx);
-        self.broadcast.on_change(change, cx);
+        if spread == Spread::Yes {
+            self.broadcast.spread(change, cx);
+        }
         self.pubsub.on_change(change, cx);
-        self.swim.set_timer(cx);
         reconnect::on_change(change, cx);
         let is_up = change.status.is_up();
         let has_met_first = !change.was_up && is_up && cx.members.up() == 1;

@@ -3,7 +3,7 @@
 use rand::RngExt;
 
 use super::Node;
-use crate::types::{Incarnation, LAST_INCARNATION};
+use crate::types::{Incarnation, LAST_INCARNATION, Status};
 use crate::wire::Update;
 use crate::{MemberState, Session};
 
@@ -14,7 +14,11 @@ impl Node {
             self.counters.updates_withheld += 1;
             return;
         }
-        let status = update.status();
+        self.handle_status_about_self(update.status());
+    }
+
+    /// Refutes a status of the present session, unless it is true.
+    pub(super) fn handle_status_about_self(&mut self, status: Status) {
         match status.state {
             // Only a faulty member can have made that up. Others would not believe an earlier incarnation.
             MemberState::Alive if status.incarnation > self.local.incarnation => {
@@ -38,13 +42,16 @@ impl Node {
             return;
         }
         self.counters.refutations += 1;
-        self.local.incarnation = self.components.swim.refute(accused);
-        self.announce();
+        self.raise_incarnation_above(accused);
     }
 
-    /// Tells others at once what this node says of itself now.
-    pub(super) fn announce(&mut self) {
-        self.run(|components, cx| components.broadcast.forward_soon(cx));
+    /// Takes a higher incarnation. foca gossips it within the group, and the neighbours get it at once.
+    pub(super) fn raise_incarnation_above(&mut self, old: Incarnation) {
+        self.local.incarnation = old + 1;
+        self.run(|components, cx| {
+            components.swim.refute(old, cx);
+            components.broadcast.spread_own_update(cx);
+        });
     }
 
     /// A newer session of this node's name is known: the node takes one above it.
@@ -61,8 +68,7 @@ impl Node {
         tracing::info!(session = %self.local.session, "this node takes a new session");
         self.run(|components, cx| {
             components.swim.restart(cx);
-            components.swim.announce_self();
-            components.broadcast.forward_soon(cx);
+            components.broadcast.spread_own_update(cx);
             components.metadata.restart(cx);
             components.pubsub.restart(cx);
             components.anti_entropy.view_changed(cx);

@@ -3,10 +3,10 @@
 use std::net::SocketAddr;
 
 use super::Node;
-use crate::context::{Carrier, FirstPing};
+use crate::context::{Carrier, Transmission};
 use crate::types::Id;
 use crate::wire::{Body, MessageBody};
-use crate::{Event, Output, ProbeId, Session};
+use crate::{Event, Output, Session};
 
 /// The limit of datagrams that wait for the driver. Others are dropped and counted.
 pub const MAX_OUTPUTS: usize = 16_384;
@@ -39,21 +39,13 @@ impl Node {
         });
     }
 
-    /// Sends a body to a member on its path, with a digest of what this node knows. If the path is unknown, the datagram
-    /// waits for it. `probe` identifies the datagram, if the host of the member may refuse it.
-    pub(super) fn send_to(
-        &mut self,
-        to: &Id,
-        body: &Body<'_>,
-        digest: Option<u64>,
-        probe: Option<ProbeId>,
-    ) {
+    /// Sends a body to a member on its path. If the path is unknown, the datagram waits for it.
+    pub(super) fn send_to(&mut self, to: &Id, body: &Body<'_>) {
         let Some(entry) = self.members.at(to.index) else { return };
         let path = entry.path();
-        let bytes =
-            self.run(|components, cx| components.security.seal(to.session, body, digest, cx));
+        let bytes = self.run(|components, cx| components.security.seal(to.session, body, None, cx));
         match path {
-            Some(to) => self.output(Output::Transmit { to, bytes, probe }),
+            Some(to) => self.output(Output::Transmit { to, bytes, probe: None }),
             // Its place is for membership. The message comes on another way, or is repeated.
             None if matches!(
                 body,
@@ -66,27 +58,41 @@ impl Node {
         }
     }
 
-    /// Applies the MTU if it has changed. foca must restart to write packets of another length.
-    pub(super) fn apply_mtu(&mut self) {
-        let longest = self.components.mtu.mtu;
-        if longest != self.local.mtu {
-            self.local.mtu = longest;
-            self.run(|components, cx| components.swim.restart(cx));
+    /// Sends a body of the failure detector to a member. Without a path, it goes to an address that the member names: foca chooses
+    /// random members, and a path search for each would double the traffic of a young cluster.
+    pub(super) fn send_now(&mut self, to: &Id, body: &Body<'_>, transmission: Transmission) {
+        let Some(entry) = self.members.exactly(to) else { return };
+        let path = entry.path();
+        let addr = match (path, transmission) {
+            (None, Transmission::Reply(source)) => {
+                entry.endpoints().all().find(|addr| addr.ip() == source.ip())
+            }
+            _ => self.local.address_of(entry),
+        };
+        let Some(addr) = addr else {
+            // The member is behind a NAT.
+            return self.send_to(to, body);
+        };
+        if path.is_none() && !self.components.paths.allow_unvalidated(addr, self.now) {
+            return;
+        }
+        let mut digest = None;
+        let mut probe = None;
+        match transmission {
+            Transmission::Periodic => digest = Some(self.run(|_, cx| cx.cluster_digest().to_u64())),
+            Transmission::Watched(id) => probe = Some(id),
+            Transmission::Plain | Transmission::Reply(_) => {}
+        }
+        let bytes =
+            self.run(|components, cx| components.security.seal(to.session, body, digest, cx));
+        self.output(Output::Transmit { to: addr, bytes, probe });
+        if digest.is_some() {
+            self.run(|components, cx| components.paths.try_better(to, cx));
         }
     }
 
-    /// Starts a probe. If the path of the member is unknown, the Echos that search it are the probe.
-    pub(super) fn send_first_ping(&mut self, ping: &FirstPing) {
-        let to = ping.to;
-        self.counters.probes_sent += 1;
-        if self.members.at(to.index).is_some_and(|entry| entry.path().is_none()) {
-            self.run(|components, cx| components.paths.search(&to, cx));
-        } else {
-            let digest = self.run(|_, cx| cx.cluster_digest().to_u64());
-            let body = Body::Swim(ping.packet.as_slice().into());
-            self.send_to(&to, &body, Some(digest), None);
-            self.run(|components, cx| components.paths.try_better(&to, cx));
-        }
-        self.run(|components, cx| components.verifier.probe_started(ping, cx));
+    /// Applies the MTU, which may have changed.
+    pub(super) const fn apply_mtu(&mut self) {
+        self.local.mtu = self.components.mtu.mtu;
     }
 }

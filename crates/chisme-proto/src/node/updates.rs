@@ -1,88 +1,88 @@
-//! What a member says of others: updates in SWIM datagrams, pages of the member table, and records.
+//! What a member says of others: broadcast updates, pages of the member table, and records.
 //!
-//! admission checks each update before it changes the member table.
+//! Admission checks each update before it changes the member table.
 
 use super::Node;
 use crate::context::Spread;
-use crate::detector::swim::Written;
-use crate::detector::verifier::Reached;
+use crate::detector::verifier::Evidence;
 use crate::membership::admission::Verdict;
 use crate::membership::{Entry, Peer};
-use crate::types::{Evidence, Id};
-use crate::wire::{Body, Message, MessageBody, Packet, RecordBody, SyncBody, SyncPage, Update};
-use crate::{MemberState, Rejection};
+use crate::types::Id;
+use crate::wire::{MessageBody, RecordBody, SyncBody, SyncPage, Update, parse_updates};
+use crate::{DownReason, MemberState, Rejection};
+
+/// How an update has reached this node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Source {
+    Broadcast,
+    Page,
+}
 
 impl Node {
-    /// A SWIM datagram: first its sender, then its updates through admission, then its message.
-    pub(super) fn handle_swim(
-        &mut self,
-        peer: &Peer,
-        packet: &[u8],
-        digest: Option<u64>,
-    ) -> Result<(), Rejection> {
-        let packet = Packet::parse(packet).map_err(|_| Rejection::Malformed)?;
-        for update in &packet.updates {
+    /// An Updates datagram: first what it says of this node, then its sender, then what it says of others.
+    pub(super) fn handle_updates(&mut self, peer: &Peer, body: &[u8]) -> Result<(), Rejection> {
+        let updates = parse_updates(body).map_err(|_| Rejection::Malformed)?;
+        for update in &updates {
             if update.hash() == self.local.hash {
                 self.handle_update_about_self(update);
             }
         }
-        let Some(src) = self.mark_sender_alive(peer) else {
-            self.counters.updates_withheld += packet.updates.len() as u64;
+        let Some(sender) = self.admit_sender(peer) else {
+            self.counters.updates_withheld += updates.len() as u64;
             return Ok(());
         };
-        // A repeated Ping comes from a socket of its own, which reads no answer. Only the first one has a digest.
-        if digest.is_some() || !matches!(packet.message, Message::Ping(_)) {
-            self.note_source(peer);
+        self.note_source(peer);
+        for update in self.members.new_among(updates.iter()) {
+            if let Some(entry) = self.members.find(update.hash())
+                && entry.is_up()
+                && entry.accepts_endpoints(update)
+            {
+                self.follow_move(entry.id(), update);
+            }
+            // The member may have died while the update waited (`stale_broadcast_revives_nobody`).
+            if self.local.health.is_catching_up(self.now) && self.verify_return(update) {
+                continue;
+            }
+            self.handle_update(update, peer, Source::Broadcast, Spread::Yes);
         }
-        let of_itself = packet.updates.iter().find(|update| update.hash() == peer.hash);
-        if let Some(update) = of_itself
-            && update.session == peer.session
+        // The Sender section has only the first endpoints of the sender.
+        if let Some(own) = updates.first()
+            && (own.hash(), own.session) == (peer.hash, peer.session)
         {
-            let all = self.run(|_, cx| cx.restrict(update.endpoints));
-            self.set_endpoints(&src, all);
+            let all = self.run(|_, cx| cx.restrict(own.endpoints));
+            self.set_endpoints(&sender, all);
         }
-        for update in self.members.new_among(packet.updates.iter()) {
-            self.handle_update(update, peer, Spread::Yes);
-        }
-        let message = packet.message;
-        match self.run(|components, cx| components.verifier.handle_swim_message(message, src, cx)) {
-            None => {}
-            Some(Reached::Directly(member)) => self.member_answered(&member),
-            Some(Reached::ByRelay(member)) => self.end_probe_as_answered(&member),
-        }
-        self.answer(src, message);
         Ok(())
     }
 
-    /// Lets foca answer a message, and sends what it writes. A relay tells a suspect of the suspicion, and passes on what
-    /// refutes it.
-    fn answer(&mut self, src: Id, message: Message) {
-        let Some(sender) = self.members.exactly(&src) else { return };
-        if !sender.is_up() {
-            return;
-        }
-        let mut answers = Vec::new();
-        let swim = &mut self.components.swim;
-        for Written { to, message, about } in
-            swim.receive(sender, message, &self.local, &self.members)
-        {
-            let Some(receiver) = self.members.at(to) else { continue };
-            let first = match message {
-                Message::IndirectPing(..) if !receiver.is_alive() => Some(receiver.update()),
-                Message::ForwardedAck(..) => Some(sender.update()),
-                _ => None,
-            };
-            let packet = swim.finish(message, first, &about, &self.local, &self.members);
-            answers.push((receiver.id(), packet));
-        }
-        for (to, packet) in answers {
-            self.send_to(&to, &Body::Swim(packet.into()), None, None);
-        }
+    /// Takes the endpoints of an update whose incarnation has arrived before it, and spreads them.
+    fn follow_move(&mut self, id: Id, update: &Update) {
+        let endpoints = self.run(|_, cx| cx.restrict(update.endpoints));
+        self.set_endpoints(&id, endpoints);
+        self.members.confirm_endpoints(&id);
+        self.run(|components, cx| components.broadcast.spread_member(&id, cx));
     }
 
-    /// Applies an update if admission accepts it. A Down of a member that is up here, and did not crash, only makes the
-    /// verifier probe that member.
-    fn handle_update(&mut self, update: &Update, by: &Peer, mut spread: Spread) {
+    /// If an update would bring a member back that is down, lets the verifier probe the member instead, and returns true.
+    fn verify_return(&mut self, update: &Update) -> bool {
+        let Some(entry) = self.members.in_session(update.hash(), update.session) else {
+            return false;
+        };
+        if entry.state() != MemberState::Down || !update.status().is_up() {
+            return false;
+        }
+        let id = entry.id();
+        if update.incarnation > entry.status.incarnation {
+            // It may have moved meanwhile.
+            let endpoints = self.run(|_, cx| cx.restrict(update.endpoints));
+            self.set_endpoints(&id, endpoints);
+        }
+        self.run(|components, cx| components.check_return(id, cx));
+        true
+    }
+
+    /// Applies an update if admission accepts it. A Down of a member that is up here goes to the verifier instead.
+    fn handle_update(&mut self, update: &Update, by: &Peer, source: Source, mut spread: Spread) {
         if update.hash() == self.local.hash {
             return;
         }
@@ -96,23 +96,38 @@ impl Node {
             None => {}
         }
         let endpoints = self.run(|_, cx| cx.restrict(update.endpoints));
-        let update = &Update { endpoints, ..update.clone() };
-        let verdict = self.admission().check_update(update, by);
+        let update = &self.name_reporter(Update { endpoints, ..update.clone() }, by);
+        let verdict = self.admission().check_update(update);
         if !self.admit_or_verify(update, verdict) {
             return;
         }
-        let is_report = status.state == MemberState::Down && status.evidence != Evidence::Crash;
-        if is_report
+        if status.state == MemberState::Down
             && let Some(entry) = self.members.find(update.hash())
             && entry.is_up()
         {
-            // The member may have refuted that.
             let id = entry.id();
-            let incarnation = status.incarnation;
-            return self
-                .run(|components, cx| components.verifier.reported_down(&id, incarnation, cx));
+            let evidence = match update.cause() {
+                // A refusal confirms an exit, however old the report is.
+                Some(cause)
+                    if source == Source::Page && cause.reason != DownReason::ProcessExited =>
+                {
+                    Evidence::StaleReport(status.incarnation)
+                }
+                Some(cause) => Evidence::Reported(status.incarnation, cause.clone()),
+                // A user has forgotten the member. That says nothing of why it failed.
+                None => Evidence::Due,
+            };
+            return self.run(|components, cx| components.verifier.handle(id, evidence, cx));
         }
         self.accept_update(update, spread);
+    }
+
+    /// A Down without a reporter was detected by its sender. Returns the update with the name of that sender.
+    fn name_reporter(&self, update: Update, by: &Peer) -> Update {
+        let Some(mut cause) = update.cause().cloned() else { return update };
+        let reporter = cause.reported_by.unwrap_or_else(|| by.sender.name.clone());
+        cause.reported_by = Some(reporter).filter(|reporter| *reporter != self.local.name);
+        update.with_cause(cause)
     }
 
     /// Returns whether an update counts. If it does not count yet, asks the members on which that depends.
@@ -124,7 +139,7 @@ impl Node {
                 self.run(|components, cx| components.join.dispute_report(update, cx));
             }
             Verdict::TooManyUnverified => {
-                self.run(|components, cx| components.verifier.start_sweep(cx));
+                self.run(|components, cx| components.verifier.probe_unverified(cx));
             }
         }
         false
@@ -139,7 +154,7 @@ impl Node {
     }
 
     pub(super) fn handle_sync(&mut self, peer: &Peer, body: SyncBody) {
-        let Some(from) = self.mark_sender_alive(peer) else { return };
+        let Some(from) = self.admit_sender(peer) else { return };
         let mut has_changed = false;
         if let SyncBody::Page(page) = &body {
             let before = self.members.digests_of_others().all;
@@ -158,12 +173,16 @@ impl Node {
         let mut new_updates = self.members.new_among(page.rows.iter().map(|row| &row.update));
         new_updates.retain(|update| update.hash() != self.local.hash);
         for update in &new_updates {
+            // The writer may not know of a failure yet.
+            if self.verify_return(update) {
+                continue;
+            }
             let spread = match update.status().state {
                 // A neighbour that misses a leave would report the member as down.
                 MemberState::Left => Spread::Yes,
                 _ => self.components.anti_entropy.spread_of_row(page, new_updates.len(), self.now),
             };
-            self.handle_update(update, by, spread);
+            self.handle_update(update, by, Source::Page, spread);
         }
     }
 

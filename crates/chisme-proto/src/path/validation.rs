@@ -1,9 +1,8 @@
 //! Path validation: finds the address at which a member answers this node.
 //!
 //! Each probe is an Echo with a token of its own, so an answer proves the address to which the probe went, wherever
-//! the answer comes from (RFC 9000, section 8.2). An address that has not answered gets no datagrams for the member but
-//! such probes. So no member can make the others send to a victim. Like a Ping, a probe tells a member that it is
-//! suspect or down here.
+//! the answer comes from (RFC 9000, section 8.2). An address that has not answered gets only such probes and
+//! the small datagrams of the failure detector, within one rate limit. So no member can make the others flood a victim.
 //!
 //! There are four occasions to probe. The path is unknown ([`search`](Paths::search)), or a probe got no answer there
 //! ([`probe_other_addresses`](Paths::probe_other_addresses)). Datagrams come from another address ([`check_source`](Paths::check_source)).
@@ -20,7 +19,7 @@ use crate::limit::{OncePer, Rate, RateLimiter};
 use crate::membership::{Entry, Peer};
 use crate::types::{Id, Index};
 use crate::wire::{Body, Echo, Token};
-use crate::{Instant, MemberState, Session, Usage};
+use crate::{Instant, Session, Usage};
 
 /// The limit of probes that wait for an answer, and how long each waits.
 const MAX_PROBES: usize = 1_024;
@@ -35,8 +34,7 @@ const MAX_HELD_DATAGRAMS: usize = 2;
 const UNVALIDATED_RATE_PER_HOST: Rate = Rate { per_second: 50, burst: 500 };
 const UNVALIDATED_RATE: Rate = Rate { per_second: 2_000, burst: 4_000 };
 
-/// The shortest time between two rounds of probes to a member without a path. Each round needs a caller. It is shorter than
-/// the longest pause between two Pings of the verifier, or else a probe would ask only half as often.
+/// The shortest time between two rounds of probes to a member without a path. Each round needs a caller.
 const SEARCH_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long a datagram waits for the path of its member.
@@ -96,10 +94,15 @@ struct PathProbe {
 struct Search {
     session: Session,
     probed_at: Instant,
-    /// Whether the last probes have told the member that it is suspected.
-    carries_suspicion: bool,
     /// Sealed datagrams, the oldest first.
     datagrams: Vec<Vec<u8>>,
+}
+
+/// The addresses at which a search begins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Candidates {
+    First,
+    All,
 }
 
 impl Paths {
@@ -130,6 +133,11 @@ impl Paths {
         ]
     }
 
+    /// Returns whether one more datagram may go to an address at which its receiver has not answered.
+    pub(crate) fn allow_unvalidated(&mut self, addr: SocketAddr, now: Instant) -> bool {
+        self.unvalidated.allow(SocketAddr::new(addr.ip(), 0), now)
+    }
+
     /// Keeps a datagram until the path of the member is known, and searches the path.
     pub(crate) fn hold(&mut self, to: &Id, datagram: Vec<u8>, cx: &mut Context<'_>) {
         self.search(to, cx);
@@ -143,21 +151,22 @@ impl Paths {
     /// Asks a member without a path at the first address that it names. If that has not answered when this is called again,
     /// asks at all its addresses.
     pub(crate) fn search(&mut self, to: &Id, cx: &mut Context<'_>) {
+        self.search_at(to, Candidates::First, cx);
+    }
+
+    fn search_at(&mut self, to: &Id, mut candidates: Candidates, cx: &mut Context<'_>) {
         let now = cx.now;
         let Some(entry) = cx.members.at(to.index) else { return };
-        let is_suspect = entry.state() == MemberState::Suspect;
         let mut datagrams = Vec::new();
-        let mut is_first = true;
         if let Some(known) = self.searches.remove(&to.index) {
             let age = now.saturating_since(known.probed_at);
-            let is_newly_suspect = is_suspect && !known.carries_suspicion;
-            if known.session == to.session && age < SEARCH_RETRY_INTERVAL && !is_newly_suspect {
+            if known.session == to.session && age < SEARCH_RETRY_INTERVAL {
                 self.searches.insert(to.index, known);
                 return;
             }
             if known.session == to.session && age < SEARCH_TIMEOUT {
                 datagrams = known.datagrams;
-                is_first = false;
+                candidates = Candidates::All;
             }
         }
         if self.searches.len() >= MAX_SEARCHES {
@@ -167,15 +176,10 @@ impl Paths {
         if self.searches.len() >= MAX_SEARCHES {
             return;
         }
-        let search = Search {
-            session: to.session,
-            probed_at: now,
-            carries_suspicion: is_suspect,
-            datagrams,
-        };
+        let search = Search { session: to.session, probed_at: now, datagrams };
         self.searches.insert(to.index, search);
         let mut addrs = addresses(entry, cx);
-        if is_first {
+        if candidates == Candidates::First {
             // It nearly always answers there.
             addrs.truncate(1);
         }
@@ -197,7 +201,7 @@ impl Paths {
     pub(crate) fn probe_other_addresses(&mut self, to: &Id, cx: &mut Context<'_>) {
         let Some(entry) = cx.members.at(to.index) else { return };
         if entry.path().is_none() {
-            return self.search(to, cx);
+            return self.search_at(to, Candidates::All, cx);
         }
         let all = addresses(entry, cx);
         if all.iter().any(|addr| Some(*addr) != entry.path()) {
@@ -298,7 +302,7 @@ impl Paths {
         self.send_echos(to, better, cx);
     }
 
-    /// Asks a member on its path, or where it may be. So it hears that it is down here.
+    /// Asks a member on its path, or where it may be. So it hears that it has left in the view of this node.
     pub(crate) fn probe_path(&mut self, to: &Id, cx: &mut Context<'_>) {
         let Some(entry) = cx.members.at(to.index) else { return };
         let mut addrs = addresses(entry, cx);
@@ -323,8 +327,7 @@ impl Paths {
             if !cx.allows(addr) {
                 continue;
             }
-            let host = SocketAddr::new(addr.ip(), 0);
-            if entry.path() != Some(addr) && !self.unvalidated.allow(host, cx.now) {
+            if entry.path() != Some(addr) && !self.allow_unvalidated(addr, cx.now) {
                 continue;
             }
             if self.probes.len() >= MAX_PROBES {

@@ -60,7 +60,7 @@ impl PubSub {
             return;
         }
         // The messages may still come when this node hears others again.
-        let is_cut_off = cx.local.health.is_silent(&cx.config.detector, cx.now);
+        let is_cut_off = cx.local.health.is_deaf(cx.now);
         let mut due = Vec::new();
         let mut lost = Vec::new();
         for (&origin, stream) in &mut self.streams {

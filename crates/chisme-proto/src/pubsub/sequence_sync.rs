@@ -111,9 +111,7 @@ impl PubSub {
             return;
         }
         self.rounds.joined.get_or_insert(cx.now);
-        if let Some(entry) = cx.members.exactly(&change.id)
-            && entry.has_returned_lately(cx.now)
-        {
+        if !change.is_join_or_leave {
             self.rounds.was_away = true;
         }
         if !self.streams.is_empty() || !self.latest.is_empty() {

@@ -1,6 +1,6 @@
 //! Handles that name a member, a probe or a request.
 
-use crate::Session;
+use super::{NameHash, Session};
 
 /// A member in 16 bytes, `Copy`. The place in the member table stands for the name, so that comparing names is
 /// comparing numbers.
@@ -19,12 +19,6 @@ pub(crate) struct Index(u32);
 const PLACE_BITS: u32 = 24;
 
 impl Index {
-    /// The place of this node, which no other member has.
-    pub(crate) const OWN: Self = Self(0);
-
-    /// Stands for a node that is no member.
-    pub(crate) const STRANGER: Self = Self(u32::MAX);
-
     /// A place that nobody had before.
     pub(crate) const fn first(place: u32) -> Self {
         assert!(place < 1 << PLACE_BITS, "members are bounded far below that");
@@ -36,21 +30,40 @@ impl Index {
         Self(self.0.wrapping_add(1 << PLACE_BITS))
     }
 
-    pub(crate) const fn to_u32(self) -> u32 {
-        self.0
-    }
-
-    pub(crate) const fn from_u32(number: u32) -> Self {
-        Self(number)
-    }
-
     pub(crate) const fn place(self) -> usize {
         (self.0 & ((1 << PLACE_BITS) - 1)) as usize
     }
 }
 
-/// Ties an Ack to its Ping.
-pub(crate) type ProbeNumber = u8;
+/// A process in 8 bytes, as foca and relays name it. Unlike an [`Id`], it is the same on every node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ShortId(u64);
+
+impl ShortId {
+    /// Returns the first 4 bytes of the name hash, followed by the XOR of the two halves of the session.
+    pub(crate) const fn new(hash: NameHash, session: Session) -> Self {
+        const LOW_HALF: u64 = u32::MAX as u64;
+        let session = session.to_u64();
+        Self(hash.high() & !LOW_HALF | (session ^ session >> 32) & LOW_HALF)
+    }
+
+    /// Returns the first 32 bits of the name hash.
+    pub(crate) const fn hash_prefix(self) -> u32 {
+        (self.0 >> 32) as u32
+    }
+
+    pub(crate) const fn to_bytes(self) -> [u8; 8] {
+        self.0.to_be_bytes()
+    }
+
+    pub(crate) const fn from_bytes(bytes: [u8; 8]) -> Self {
+        Self(u64::from_be_bytes(bytes))
+    }
+}
+
+/// A random number that ties an answer to the probes of one verification.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ProbeToken(pub(crate) [u8; 4]);
 
 /// Names a request, so that its answer can be told from others. The driver chooses a number that no open request has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

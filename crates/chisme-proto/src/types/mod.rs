@@ -1,6 +1,7 @@
 //! Plain values that all other modules share. They know neither the wire format nor the state of a node.
 
 pub(crate) mod digest;
+mod down_cause;
 mod endpoints;
 mod identity;
 mod ids;
@@ -13,11 +14,12 @@ mod time;
 mod version;
 
 pub(crate) use digest::{BucketBits, BucketSet, Digest, Digests, SHORT_DIGESTS_LEN, ShortDigests};
+pub use down_cause::{DownCause, DownReason};
 pub use endpoints::{DEFAULT_PORT, Endpoints, KERNEL_PORT, PORT_SPAN, is_allowed};
 pub(crate) use endpoints::{MAX_EXTRA_ENDPOINTS, canonical, is_usable};
 pub use identity::{Identity, Session};
 pub use ids::RequestId;
-pub(crate) use ids::{Id, Index, ProbeNumber};
+pub(crate) use ids::{Id, Index, ProbeToken, ShortId};
 pub(crate) use message::MAX_LATEST_BYTES;
 pub use message::{
     MAX_LATEST_MESSAGE_BYTES, MAX_LATEST_TOPICS, MAX_MESSAGE_BYTES, MAX_TOPIC_BYTES, Message,
@@ -33,6 +35,6 @@ pub use record::{
     MAX_VALUE_BYTES, Record, RecordEdit, RecordError, Service, ServiceStatus,
 };
 pub use status::MemberState;
-pub(crate) use status::{Evidence, Incarnation, LAST_INCARNATION, Status};
+pub(crate) use status::{Incarnation, LAST_INCARNATION, Status};
 pub use time::Instant;
 pub use version::VersionRange;

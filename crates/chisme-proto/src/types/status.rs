@@ -1,4 +1,4 @@
-//! The status of a member, and the precedence between two statuses. Rule 4: a higher incarnation overrides a Down.
+//! The status of a member, and the precedence between two statuses. A higher incarnation overrides a Down.
 
 use super::numbered;
 
@@ -34,29 +34,18 @@ pub(crate) const LAST_INCARNATION: Incarnation = Incarnation::MAX - 256;
 pub(crate) struct Status {
     pub(crate) state: MemberState,
     pub(crate) incarnation: Incarnation,
-    pub(crate) evidence: Evidence,
-}
-
-/// How it is known that a member is down.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Evidence {
-    /// The member does not answer.
-    Silence,
-    /// The host of the member refuses Pings, and another node cannot reach the member either. Others believe this
-    /// without asking.
-    Crash,
-    /// A user has said that the member will not return.
-    User,
+    /// Whether the member is down, and a user has said that it will not return.
+    pub(crate) is_forgotten: bool,
 }
 
 impl Status {
     pub(crate) const fn new(state: MemberState, incarnation: Incarnation) -> Self {
-        Self { state, incarnation, evidence: Evidence::Silence }
+        Self { state, incarnation, is_forgotten: false }
     }
 
-    /// Returns a Down that has this evidence.
-    pub(crate) const fn down(incarnation: Incarnation, evidence: Evidence) -> Self {
-        Self { state: MemberState::Down, incarnation, evidence }
+    /// Returns the status of a failed member that a user has removed.
+    pub(crate) const fn forgotten(incarnation: Incarnation) -> Self {
+        Self { state: MemberState::Down, incarnation, is_forgotten: true }
     }
 
     pub(crate) const fn is_up(self) -> bool {
@@ -75,7 +64,7 @@ impl Status {
 
     /// Returns this status as users see it.
     pub(crate) const fn shown(self) -> MemberState {
-        if matches!(self.evidence, Evidence::User) { MemberState::Left } else { self.state }
+        if self.is_forgotten { MemberState::Left } else { self.state }
     }
 
     /// Returns whether this status replaces the `known` one of the same session (SWIM paper, §4.2; as in
@@ -90,8 +79,8 @@ impl Status {
             return true;
         }
         if known.state == MemberState::Down && self.state == MemberState::Down {
-            if known.evidence == Evidence::User || self.evidence == Evidence::User {
-                return known.evidence != Evidence::User;
+            if known.is_forgotten || self.is_forgotten {
+                return !known.is_forgotten;
             }
             return self.incarnation > known.incarnation;
         }

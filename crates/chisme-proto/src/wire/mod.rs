@@ -24,13 +24,14 @@ pub(crate) use bodies::message::{
     LatestRow, MAX_MESSAGE_NUMBER, MAX_PART_BYTES, MessageBody, MessagePart, MissingRange, Origin,
     StreamPage, StreamRow,
 };
+pub use bodies::probe::SwimMessage;
+pub(crate) use bodies::probe::{DetectorMessage, MAX_SWIM_PACKET, Probe, ProbeAck, Relay};
 #[cfg(test)]
 pub(crate) use bodies::record::FRAGMENT_BYTES;
 pub(crate) use bodies::record::{
     RecordBody, RecordKey, RecordPart, RecordRequest, RecordRow, Stamp, fragment_range, fragments,
 };
-pub use bodies::swim::SwimMessage;
-pub(crate) use bodies::swim::{MIN_UPDATE_LEN, Message, Packet, PacketWriter, PeerRef, Update};
+pub(crate) use bodies::update::{MIN_UPDATE_LEN, Update, parse_updates, write_updates};
 pub(crate) use codec::{Malformed, decode_all, decode_prefix, decode_record, encode, encoded_len};
 #[cfg(test)]
 pub(crate) use encoded_record::record_from_bytes;

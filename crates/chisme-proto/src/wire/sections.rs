@@ -18,7 +18,7 @@ mod tag {
 /// Bytes before the payload of a section.
 pub(crate) const SECTION_HEADER_LEN: usize = 3;
 
-/// Room beside a SWIM packet: for its header, a digest in a section of its own, and the tag.
+/// Room beside an encoded body: for its header, a digest in a section of its own, and the tag.
 const PACKET_OVERHEAD: usize = 2 * SECTION_HEADER_LEN + 9 + TAG_LEN;
 
 /// The sender of a datagram. Its session is in the envelope.
@@ -36,8 +36,8 @@ impl Body<'_> {
     pub(crate) fn append_to(&self, sender: &Sender, datagram: &mut Vec<u8>) {
         section(tag::SENDER, datagram, |out| encode(sender, out));
         section(tag::BODY, datagram, |out| {
-            if let Self::Swim(packet) = self {
-                out.reserve(packet.len() + PACKET_OVERHEAD);
+            if let Self::Swim(bytes) | Self::Updates(bytes) = self {
+                out.reserve(bytes.len() + PACKET_OVERHEAD);
             }
             self.encode(out);
         });

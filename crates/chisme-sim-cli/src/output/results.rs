@@ -308,7 +308,11 @@ fn view_change(change: &Change, names: &[String]) -> String {
     };
     let observer = &names[change.observer as usize];
     let subject = &names[change.subject as usize];
-    format!("{observer}: {state} {subject}")
+    let line = format!("{observer}: {state} {subject}");
+    match &change.down_cause {
+        Some(cause) => format!("{line}: {}", chisme_sim::describe_cause(cause)),
+        None => line,
+    }
 }
 
 /// Returns the text for a verdict.

@@ -129,7 +129,7 @@ export class History {
   add(part, faults) {
     this.faults = faults;
     const events = part.processes.map(([at, node, to]) => ({ at, node, to }))
-      .concat(part.changes.map(([at, observer, subject, to]) => ({ at, observer, subject, to })))
+      .concat(part.changes.map(([at, observer, subject, to, cause]) => ({ at, observer, subject, to, cause })))
       .concat(part.receipts.map(([at, receiver, from, number]) => ({ at, receiver, from, number })))
       .sort((one, other) => one.at - other.at);
     for (const event of events) {
@@ -228,7 +228,7 @@ export class History {
   }
 
   /** Equal changes that one node sees, or that several see of one node, become one line. A fault begins new ones. */
-  tellChange({ at, observer, subject, to }, before) {
+  tellChange({ at, observer, subject, to, cause }, before) {
     const views = this.latest;
     const isThere = views.exists(subject);
     const died = isThere ? undefined : this.died[subject];
@@ -242,7 +242,7 @@ export class History {
       && (line.whom.has(subject) ? line.whom.size === 1 : line.who.has(observer) && line.who.size === 1);
     let line = keys.map((key) => this.openLines.get(key)).find(fits);
     if (!line) {
-      line = { at, isBad: to === DOWN, texts: [], who: new Set(), whom: new Set() };
+      line = { at, isBad: to === DOWN, texts: [], who: new Set(), whom: new Set(), first: { observer, subject, cause } };
       this.lines.push(line);
     }
     line.who.add(observer);
@@ -263,7 +263,15 @@ export class History {
       wrong: `${who} consider${s} ${whom} down${ofWho || ofWhom ? "" : `, although ${alive}`}.`,
       left: `${who} know${s} that ${whom} ${has} left.`,
       unknown: `${who} forget${s} ${whom}.`,
-    }[kind]]);
+    }[kind] + this.reason(line)]);
+  }
+
+  /** Returns the sentence that says why the first Down of a line happened. Other lines, and those of the baseline, have none. */
+  reason({ who, whom, first: { observer, subject, cause } }) {
+    if (!cause) return "";
+    const about = whom.size > 1 ? ` for ${name(subject)}` : "";
+    const where = who.size > 1 ? ` at ${name(observer)}` : "";
+    return ` Reason${about}${where}: ${cause}.`;
   }
 
   /** Returns the last lines of the story at this moment, each with the time of its latest change. */

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use chisme_sim::outcome::Verdict;
 use chisme_sim::scenario::Scenario;
-use chisme_sim::{Counts, HistoryPart, Live};
+use chisme_sim::{Counts, HistoryPart, Live, describe_cause};
 use serde::Serialize;
 
 /// The maximum number of nodes that the page draws. It draws each of them, and each pair.
@@ -45,8 +45,8 @@ pub(super) struct Fault {
 #[derive(Debug, Default, Serialize)]
 pub(super) struct Part {
     pub(super) detector: String,
-    /// Time, observer, member, and the code of the new state.
-    pub(super) changes: Vec<(i64, usize, usize, u8)>,
+    /// Time, observer, member, the code of the new state, and the cause of a Down in words.
+    pub(super) changes: Vec<(i64, usize, usize, u8, Option<String>)>,
     /// Time, node, and the code of the new state.
     processes: Vec<(i64, usize, u8)>,
     /// Time of sending and of arrival, sender, receiver, and kind.
@@ -147,7 +147,8 @@ impl Part {
                 && let Some(subject) = shown.place(change.subject)
             {
                 let at = seconds_to_micros(change.at);
-                self.changes.push((at, observer, subject, change.to as u8));
+                let cause = change.down_cause.as_deref().map(describe_cause);
+                self.changes.push((at, observer, subject, change.to as u8, cause));
             }
         }
         for change in &events.processes {

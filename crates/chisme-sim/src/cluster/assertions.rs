@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use chisme_proto::{Instant, NodeName};
+use chisme_proto::{Event, Instant, NodeName};
 
 use super::Cluster;
 use super::state::{changes_of, some_of};
-use crate::observers::{Deliveries, views};
-use crate::world::label;
+use crate::observers::{Deliveries, describe_cause, views};
+use crate::world::{Host, label};
 
 /// The maximum number of changes in a failure message, and of recent events.
 const MAX_LISTED: usize = 12;
@@ -58,7 +58,12 @@ impl Cluster {
             for (at, name) in &host.downs {
                 if names.contains(&name) {
                     let when = *at - Instant::default();
-                    self.fail(&format!("{} called {} Down at {when:?}", host.label, label(name)));
+                    let why = reason_of_down(host, name, *at);
+                    self.fail(&format!(
+                        "{} called {} Down at {when:?}{why}",
+                        host.label,
+                        label(name)
+                    ));
                 }
             }
         }
@@ -166,4 +171,17 @@ impl Cluster {
         parts.push(format!("its last events: {}", last.join(", ")));
         Some(parts.join("; "))
     }
+}
+
+/// Returns the reason of a Down as the end of a message. Empty if an earlier process of the machine has reported the Down.
+fn reason_of_down(host: &Host, name: &NodeName, at: Instant) -> String {
+    for (reported, event) in &host.record.events {
+        if let Event::Down(member) = event
+            && (*reported, &member.name) == (at, name)
+            && let Some(cause) = &member.down_cause
+        {
+            return format!("; reason: {}", describe_cause(cause));
+        }
+    }
+    String::new()
 }

@@ -81,7 +81,7 @@ impl Cluster {
         self.process(label).node.members()
     }
 
-    /// Returns a member as another node sees it.
+    /// Returns a member as another node sees it. If the member is down, [`MemberView::down_cause`] says why.
     pub fn member(&self, label: &str, of: &str) -> Option<MemberView> {
         self.members(label).into_iter().find(|member| self::label(&member.name) == of)
     }

@@ -238,6 +238,7 @@ fn false_downs_of_undisturbed_nodes_fail() {
     };
     let outcome = run(CALM, &inject);
     demand(&outcome, Verdict::NotLive, "Down at");
+    demand(&outcome, Verdict::NotLive, "can be reached; reason: no response for ");
     assert_eq!(outcome.figures.false_downs, 10, "each side declares the other down");
     assert!(outcome.figures.false_suspicions > 0);
     // If the scenario sets a limit, only this decides.

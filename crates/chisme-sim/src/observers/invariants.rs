@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use chisme_proto::{Event, Instant, MemberState, MemberView, NameHash, NodeName, Session};
 
+use super::down_cause::describe_cause;
 use super::figures::{Detection, Figures};
 use crate::world::{
     Disturbances, FastMap, GRACE, Observer, ProcessState, World, before, label, seconds,
@@ -245,10 +246,14 @@ impl Rules {
         }
         self.false_down.get_or_insert_with(|| {
             let subject = label(&member.name);
-            format!(
+            let what = format!(
                 "n{observer} calls {subject} Down at {:.3} s, which lives and can be reached",
                 seconds(now)
-            )
+            );
+            match &member.down_cause {
+                Some(cause) => format!("{what}; reason: {}", describe_cause(cause)),
+                None => what,
+            }
         });
     }
 

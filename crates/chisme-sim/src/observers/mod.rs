@@ -5,6 +5,7 @@
 //! `recorder` keeps the history for the playground. `views` checks whether all views are right.
 
 mod deliveries;
+mod down_cause;
 mod event_order;
 mod figures;
 mod invariants;
@@ -14,6 +15,7 @@ mod traffic;
 pub(crate) mod views;
 
 pub(crate) use deliveries::Deliveries;
+pub use down_cause::describe_cause;
 pub(crate) use event_order::{Stream, check_snapshots};
 pub use figures::{Detection, Figures};
 pub(crate) use invariants::Rules;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chisme_proto::{Event, MemberState, NodeName, Received};
+use chisme_proto::{DownCause, Event, MemberState, NodeName, Received};
 
 use crate::world::{Observer, ProcessState, Sent, World, change, dissect, seconds};
 
@@ -10,7 +10,7 @@ use crate::world::{Observer, ProcessState, Sent, World, change, dissect, seconds
 const MAX_FLIGHTS: usize = 200_000;
 
 /// A change in an observer's view.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Change {
     /// The time in seconds.
     pub at: f64,
@@ -20,6 +20,8 @@ pub struct Change {
     pub subject: u32,
     /// The new status.
     pub to: Seen,
+    /// Why the member is down. None for another status, and for the baseline, which gives no reasons.
+    pub down_cause: Option<Box<DownCause>>,
 }
 
 /// The status of a member in a view. The page of the playground knows the states by their order.
@@ -120,7 +122,8 @@ impl Observer for Recorder {
             MemberState::Left => Seen::Left,
         };
         let observer = number(machine);
-        self.changes.push(Change { at: seconds(world.now), observer, subject, to });
+        let down_cause = member.down_cause.clone().map(Box::new);
+        self.changes.push(Change { at: seconds(world.now), observer, subject, to, down_cause });
     }
 
     fn received(&mut self, world: &World, machine: usize, received: &Received) {
@@ -146,7 +149,13 @@ impl Observer for Recorder {
         for observer in 0..machines {
             for subject in 0..machines {
                 if subject != observer {
-                    self.changes.push(Change { at, observer, subject, to: Seen::Alive });
+                    self.changes.push(Change {
+                        at,
+                        observer,
+                        subject,
+                        to: Seen::Alive,
+                        down_cause: None,
+                    });
                 }
             }
         }

@@ -69,7 +69,7 @@ impl Sizes {
         let windows = WINDOWS.max(WINDOWS_PER_MEMBER * self.most_live);
         for (what, is, most) in [
             ("members", status.live as u64, room as u64 + 1),
-            ("tombstones", status.tombstones as u64, TOMBSTONES.max(status.live) as u64),
+            ("tombstones", status.tombstones as u64, TOMBSTONES.max(self.most_live) as u64),
             ("replay windows", status.windows as u64, windows as u64),
             ("outputs dropped", status.counters.outputs_dropped, 0),
             ("errors of foca", status.counters.swim_errors, 0),
@@ -240,7 +240,8 @@ mod tests {
         let mut holds = |status: &NodeStatus| sizes.holds(status, 1_000);
         holds(&status(1_001, 1_001, 1_024)).expect("at the limit");
         assert!(holds(&status(1_002, 0, 0)).is_err(), "too many members");
-        assert!(holds(&status(10, 257, 0)).is_err(), "too many tombstones");
+        holds(&status(10, 1_002, 0)).expect("tombstones of former members");
+        assert!(holds(&status(10, 1_003, 0)).is_err(), "too many tombstones");
         holds(&status(10, 0, 4_008)).expect("windows of former members");
         assert!(holds(&status(10, 0, 4_009)).is_err(), "too many windows");
         let mut dropped = status(10, 0, 0);

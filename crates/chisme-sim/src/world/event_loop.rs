@@ -334,7 +334,7 @@ impl World {
         let fate = self.network.fate(index, receiver, datagram.bytes.len(), self.now);
         let arrives = match &fate {
             Fate::Arrives(journey) => Some(journey.after),
-            Fate::Lost | Fate::Held(_) => None,
+            Fate::Lost | Fate::Held(_) | Fate::Rejected(_) => None,
         };
         self.notify(|observer, world| {
             let bytes = datagram.bytes.as_slice();
@@ -343,6 +343,13 @@ impl World {
         });
         match fate {
             Fate::Lost => {}
+            Fate::Rejected(after) => {
+                if let Some(probe) = probe
+                    && let Some(refused) = self.icmp_arrival(receiver, index, self.now + after)
+                {
+                    self.schedule(refused, Scheduled::Refused(probe));
+                }
+            }
             Fate::Held(_) if self.held.len() >= MAX_HELD => {}
             Fate::Held(journey) => {
                 self.held.push(Held { from: index, to: receiver, datagram, probe, journey });

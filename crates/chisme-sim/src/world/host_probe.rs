@@ -2,31 +2,44 @@
 
 use std::net::SocketAddr;
 
-use chisme_proto::{Input, ProbeId};
+use chisme_proto::{Input, Instant, ProbeId};
 
 use super::World;
 use super::event::{PendingProbe, Scheduled};
 use super::network::Fate;
 
 impl World {
-    /// Probes the kernel of the machine that has this address. A machine without a process counts as dead, unless the network
-    /// has `port_unreachable`.
+    /// Probes the kernel of the machine that has this address. A firewall that rejects the probe answers as a closed port does.
     pub(super) fn probe_host(&mut self, index: usize, member: SocketAddr, probe: ProbeId) {
         let receiver = self.passage(index, member).machine;
-        let Some(host) = self.hosts.get(receiver) else { return };
-        let is_dead = host.process.is_none() && !self.network.port_unreachable;
-        let Fate::Arrives(there) = self.network.fate_of_segment(index, receiver, self.now) else {
-            return;
-        };
-        if is_dead {
+        if receiver >= self.hosts.len() {
             return;
         }
-        let arrives = self.now + there.after;
-        let Fate::Arrives(back) = self.network.fate_of_segment(receiver, index, arrives) else {
-            return;
+        let latency = match self.network.fate_of_segment(index, receiver, self.now) {
+            Fate::Arrives(journey) => journey.after,
+            Fate::Rejected(after) => after,
+            Fate::Lost | Fate::Held(_) => return,
         };
+        let Some(answered) = self.icmp_arrival(receiver, index, self.now + latency) else { return };
         let probe = PendingProbe { host: index, run: self.hosts[index].run, probe };
-        self.schedule(arrives + back.after, Scheduled::HostAnswered(probe));
+        self.schedule(answered, Scheduled::HostAnswered(probe));
+    }
+
+    /// Returns when an ICMP error of a kernel arrives, or none if it is lost. A machine without a process counts as dead, unless
+    /// the network has `port_unreachable`.
+    pub(super) fn icmp_arrival(
+        &mut self,
+        from: usize,
+        to: usize,
+        sent: Instant,
+    ) -> Option<Instant> {
+        if self.hosts.get(from)?.process.is_none() && !self.network.port_unreachable {
+            return None;
+        }
+        match self.network.fate_of_segment(from, to, sent) {
+            Fate::Arrives(journey) => Some(sent + journey.after),
+            Fate::Lost | Fate::Held(_) | Fate::Rejected(_) => None,
+        }
     }
 
     pub(super) fn host_probe_answered(&mut self, PendingProbe { host, run, probe }: PendingProbe) {

@@ -146,6 +146,8 @@ impl World {
         RETRANSMISSION_TIMES.into_iter().find_map(|wait| {
             match self.network.fate_of_segment(from, to, self.now + wait) {
                 Fate::Arrives(journey) => Some(wait + journey.after),
+                // The caller resets the connection.
+                Fate::Rejected(after) => Some(wait + after),
                 Fate::Lost | Fate::Held(_) => None,
             }
         })

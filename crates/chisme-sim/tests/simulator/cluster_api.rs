@@ -66,6 +66,7 @@ fn wrong_view_is_reported_with_its_cause() {
     cluster.assert_never_down(&["n0", "n1"]);
     let message = failure(|| cluster.assert_never_down(&["n1", "n2"]));
     assert!(message.contains("called n2 Down at "), "{message}");
+    assert!(message.contains("; reason: no response for "), "{message}");
     let message = failure(|| _ = cluster.expect_view_within(secs(1), "n0", &["n0"]));
     assert!(message.contains("not within 1s: n0 should not see n1"), "{message}");
 }

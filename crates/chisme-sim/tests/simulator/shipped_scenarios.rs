@@ -13,10 +13,11 @@ use chisme_sim::{Results, Sweep, dissect, judge_targets, runs_all};
 
 /// Scenarios that take minutes of processor time, because of 1,000 nodes or a large grid.
 /// `.ci/nightly` runs them.
-const LARGE: [&str; 8] = [
+const LARGE: [&str; 9] = [
     "bootstrap",
     "faulty-1000",
     "lifeguard-interval",
+    "one-way-loss-400",
     "parameter-sweep",
     "pause-ladder",
     "rest-load",
@@ -33,12 +34,12 @@ const MANY: usize = 40;
 /// Trace hashes of a release build. Only a change of the protocol or of a scenario's random choices may
 /// change them. In that case replace them with the hashes that the test prints.
 const HASHES: [(&str, u64, u64); 6] = [
-    ("auth-hostile", 1, 0xe387_6582_66e1_7d5a),
-    ("clock-step-back", 2, 0x02d2_9e60_9889_540d),
-    ("dns-faults", 1, 0xf9cd_4bbc_25e7_5f58),
-    ("replay-after-restart", 1, 0xd999_f9d2_1275_f67a),
-    ("split-half-heal", 2, 0x4fc6_8ee4_2239_79a8),
-    ("swizzle-clog", 1, 0xd957_bf4a_677f_dfca),
+    ("auth-hostile", 1, 0xffa3_7f14_d741_1226),
+    ("clock-step-back", 2, 0xce7e_1648_30d1_9627),
+    ("dns-faults", 1, 0x213a_ab2e_5fef_01e7),
+    ("replay-after-restart", 1, 0xcfb7_489b_0a1b_712a),
+    ("split-half-heal", 2, 0xc3f9_c6f9_ab27_99b0),
+    ("swizzle-clog", 1, 0x3f79_909e_1d85_eb54),
 ];
 
 /// Returns the file of each scenario by its name. Each file is in a folder of `simulations`.

@@ -3,6 +3,7 @@
 //! [`Snapshot`](crate::Snapshot), [`Member`](crate::Member) and [`Instance`](crate::Instance) are serialised as these
 //! types, in any serde format. Later versions may add fields.
 
+mod down_cause;
 mod duration;
 
 use std::collections::BTreeMap;
@@ -13,6 +14,7 @@ use std::time::{Duration, SystemTime};
 use chisme_proto::{Endpoints, MemberState, NodeName, Record, RecordError, Session};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
+pub use self::down_cause::DownCause;
 #[doc(hidden)]
 pub use self::duration::{DurationError, parse_duration};
 use crate::RoundTrips;
@@ -33,6 +35,10 @@ pub struct Member {
     /// Whether it is shown as left because a user has removed it. Written only if true.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub forgotten: bool,
+    /// Why it is down. Absent in every other state.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "utoipa", schema(nullable = false))]
+    pub down_cause: Option<DownCause>,
     /// The addresses that it advertises, IPv4 first.
     #[cfg_attr(feature = "utoipa", schema(value_type = Vec<String>))]
     pub addrs: Vec<SocketAddr>,
@@ -133,6 +139,7 @@ impl Member {
             state: member.state.to_string(),
             busy: member.is_busy,
             forgotten: member.is_forgotten,
+            down_cause: member.down_cause.as_ref().map(DownCause::from),
             addrs: member.endpoints.iter().collect(),
             family: member.family().to_owned(),
             since: humantime::format_rfc3339_millis(member.since).to_string(),
@@ -164,6 +171,10 @@ impl TryFrom<Member> for crate::Member {
         let since: SystemTime =
             humantime::parse_rfc3339(&json.since).map_err(|error| invalid("since", error))?;
         let session = u64::from_str_radix(&json.session, 16).map_err(|e| invalid("session", e))?;
+        let down_cause = match &json.down_cause {
+            Some(cause) => cause.parse().map_err(|error| invalid("down_cause", error))?,
+            None => None,
+        };
         let mut endpoints = Endpoints::default();
         json.addrs.into_iter().for_each(|addr| endpoints.set(addr));
         let mut record = Record::default().with_tags(json.tags);
@@ -181,6 +192,7 @@ impl TryFrom<Member> for crate::Member {
             state,
             is_busy: json.busy,
             is_forgotten: json.forgotten,
+            down_cause,
             is_local: json.local,
             record: Arc::new(record),
             ..member
@@ -363,6 +375,23 @@ mod tests {
         assert_eq!(serde_json::from_str::<crate::Snapshot>(&json).expect("valid"), snapshot);
         let error = serde_json::from_str::<crate::Snapshot>(r#"{"members":[]}"#);
         assert!(error.expect_err("it has no node").to_string().contains("none is local"));
+    }
+
+    #[test]
+    fn down_cause_survives_json() {
+        let mut cause = crate::DownCause::new(crate::DownReason::Frozen, Duration::from_secs(10));
+        cause.reported_by = Some("n2@host".parse().expect("valid"));
+        let mut member = crate::Member::started("n1@host", 1);
+        member.state = MemberState::Down;
+        member.down_cause = Some(cause);
+        let json = serde_json::to_string(&member).expect("it can be written");
+        let expected = r#""down_cause":{"reason":"frozen","silence_ms":10000,"reported_by":"n2@host","text":""#;
+        assert!(json.contains(expected), "{json}");
+        assert_eq!(serde_json::from_str::<crate::Member>(&json).expect("valid"), member);
+        // A later version may have more reasons.
+        let later = json.replace("frozen", "melted");
+        member.down_cause = None;
+        assert_eq!(serde_json::from_str::<crate::Member>(&later).expect("valid"), member);
     }
 
     #[test]

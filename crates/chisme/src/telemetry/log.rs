@@ -23,7 +23,7 @@ pub(crate) fn event(event: &Event) {
         Event::Suspect(m) => tracing::info!(peer = %m.name, "member suspected"),
         Event::Busy(m) => tracing::info!(peer = %m.name, "member busy: only its host answers"),
         Event::Recovered(m) => tracing::info!(peer = %m.name, "member recovered"),
-        Event::Down(m) => tracing::warn!(peer = %m.name, addr = %m.endpoints, "member down"),
+        Event::Down(m) => down(m),
         Event::Left(m) => tracing::info!(peer = %m.name, "member left"),
         Event::Updated(m) => tracing::info!(
             peer = %m.name, addr = %m.endpoints, tags = m.record.tags.len(), services = services(m),
@@ -55,6 +55,18 @@ pub(crate) fn event(event: &Event) {
         Event::Stopped(reason) => tracing::info!(?reason, "stopped"),
         Event::Snapshot(_) | Event::Lagged(_) => {}
     }
+}
+
+/// Logs a Down with its cause. The field `reported_by` is absent if this node has detected the failure.
+fn down(member: &Member) {
+    let Some(cause) = &member.down_cause else {
+        return tracing::warn!(peer = %member.name, addr = %member.endpoints, "member down");
+    };
+    let reported_by = cause.reported_by.as_ref().map(tracing::field::display);
+    tracing::warn!(
+        peer = %member.name, addr = %member.endpoints, reason = %cause.reason, reported_by,
+        "member down: {cause}"
+    );
 }
 
 /// Returns the services of a member with their statuses, up to a limit.

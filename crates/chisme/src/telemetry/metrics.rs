@@ -6,10 +6,12 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use chisme_proto::{Counters, Kind};
-use metrics::{counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
+use chisme_proto::{Counters, DownReason, Kind};
+use metrics::{
+    Counter, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram,
+};
 
-use crate::{Event, Health, Snapshot};
+use crate::{Event, Health, Member, Snapshot};
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -74,10 +76,21 @@ fn describe() {
     for name in EVENTS {
         counter!("chisme_member_events_total", "event" => name).absolute(0);
     }
+    for &reason in DownReason::ALL {
+        for detected_by in ["self", "peer"] {
+            downs(reason, detected_by).absolute(0);
+        }
+    }
 }
 
-/// The values of the label `event`.
-const EVENTS: [&str; 6] = ["up", "suspect", "busy", "recovered", "down", "left"];
+/// The values of the label `event`, except `down`, whose series have more labels.
+const EVENTS: [&str; 5] = ["up", "suspect", "busy", "recovered", "left"];
+
+/// Returns the counter of the Downs that have this cause.
+fn downs(reason: DownReason, detected_by: &'static str) -> Counter {
+    let labels = [("event", "down"), ("reason", reason.as_str()), ("detected_by", detected_by)];
+    counter!("chisme_member_events_total", &labels)
+}
 
 pub(crate) fn report(
     metrics: &Metrics,
@@ -115,6 +128,10 @@ pub(crate) fn event(event: &Event) {
         Event::Suspect(_) => "suspect",
         Event::Busy(_) => "busy",
         Event::Recovered(_) => "recovered",
+        Event::Down(Member { down_cause: Some(cause), .. }) => {
+            let detected_by = if cause.reported_by.is_some() { "peer" } else { "self" };
+            return downs(cause.reason, detected_by).increment(1);
+        }
         Event::Down(_) => "down",
         Event::Left(_) => "left",
         _ => return,

@@ -29,7 +29,7 @@ pub enum Event {
     Busy(Member),
     /// A member is no longer suspected.
     Recovered(Member),
-    /// A member has failed.
+    /// A member has failed. [`Member::down_cause`] says why.
     Down(Member),
     /// A member has left the cluster. Or it was down before, and a user has said that it will not return.
     Left(Member),

@@ -1,4 +1,4 @@
-//! A SWIM datagram from a member.
+//! A foca packet from a member.
 #![no_main]
 
 use chisme_fuzz::Member;

@@ -40,6 +40,10 @@ fn event_text(event: &EventLine, has_colours: bool) -> String {
         line.push(' ');
         line.push_str(part);
     }
+    if let Some(cause) = &event.down_cause {
+        line.push_str(": ");
+        line.push_str(&cause.text);
+    }
     format!("{line} ({} up)", event.n)
 }
 
@@ -57,6 +61,7 @@ mod tests {
             peer: Some("n2@b".to_owned()),
             n: 2,
             detail: Some("10.0.0.7:4747".to_owned()),
+            down_cause: None,
         };
         assert_eq!(
             event_text(&event, false),

@@ -171,12 +171,15 @@ fn lines(
             break;
         }
         let at = UNIX_EPOCH + Duration::from_nanos(event.t);
-        let about = event.peer.as_ref().or(event.detail.as_ref());
+        let mut about = event.peer.as_ref().or(event.detail.as_ref()).cloned().unwrap_or_default();
+        if let Some(cause) = &event.down_cause {
+            about = format!("{about}: {}", cause.text);
+        }
         lines.push(format!(
             "{:>8} ago  {} {}",
             age(now.duration_since(at).unwrap_or_default()),
             colours::event(&event.event, has_colours),
-            visible(about.map_or("", String::as_str))
+            visible(&about)
         ));
     }
     lines.truncate(height);

@@ -1,396 +1,317 @@
-//! foca does SWIM. This module hands it what happens, and takes the packets that it writes. No other module uses foca.
+//! foca runs SWIM within the group of this node. No other module uses foca.
 //!
-//! foca holds the state and the incarnation of up to 256 members that are up, and the incarnation of this node. It probes a member in
-//! every second probe period, asks relays if that does not answer, and suspects it at last. It answers the probes of others, relays
-//! them, and refutes suspicions of this node. Updates wait in its queue, and travel with Pings, Acks and Gossip.
+//! foca owns *alive or suspect*: it probes, asks relays, suspects, gossips and refutes. Its packets travel as it writes them.
+//! The member table owns *up or down*, and tells foca by `apply_many`.
 //!
-//! It knows a member by its place in the member table: it searches all its members for each update, and the less memory they
-//! take, the faster that is. Names and addresses are in the member table, and the table says which of two
-//! statuses counts: `Node::apply_update` changes it first, and foca then. Only when a probe of foca fails, foca changes first,
-//! and the table follows in the same input. foca ends no suspicion: see `verifier`.
+//! foca gets each timer that it has asked for, and no other. Some come late, as its documentation allows:
 //!
-//! This file keeps foca in step with the member table. `probes` runs its probes, and `piggyback` puts updates into packets.
+//! | timer | delivered |
+//! |---|---|
+//! | `ProbeRandomMember` | in time if the last Ping has no answer, and otherwise at foca's next turn |
+//! | `SendIndirectProbe` | in time if the Ping has no answer, and otherwise before the next probe |
+//! | `ChangeSuspectToDown` | when the verifier has decided, so that it changes nothing: to foca, a Down is final |
+//! | `RemoveDown` | when the member is back, or after a minute |
 
 mod codec;
 #[cfg(test)]
+mod fuzz;
+#[cfg(test)]
 mod golden;
-mod pending;
-mod piggyback;
-mod probes;
+#[cfg(test)]
+pub(crate) mod inspection;
+mod instance;
 
-use std::num::{NonZeroU8, NonZeroUsize};
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use foca::{Header, Member, NoCustomBroadcast, Notification, State, TimerToken};
-use rand::rngs::ChaCha8Rng;
-use rand::{RngExt, SeedableRng};
+use foca::{Member, State};
+use rand::RngExt;
 
-use crate::context::{Audience, Context};
-use crate::membership::{Entry, LocalMember, Members};
-use crate::types::{Id, Incarnation, Index, NameHash, ProbeNumber};
-use crate::wire::{Message, PeerRef, encoded_len};
-use crate::{Detector, Usage};
-use codec::{Codec, NextLen, read_packet, to_foca, write_header};
-use pending::PendingUpdates;
+use crate::context::{Context, Ping, Spread, Timer, Transmission};
+use crate::membership::{Entry, LocalMember, StatusChange};
+use crate::types::{Id, Incarnation, ShortId, Status};
+use crate::wire::DetectorMessage;
+use crate::{Detector, Instant, MemberState, Usage};
+use instance::{Effects, FocaTimer, Gossip, Instance};
 
-pub(crate) use probes::ProbePeriod;
+pub(crate) use codec::Contents;
 
-/// How many packets carry an update, besides those to the neighbours.
-const MAX_TRANSMISSIONS: u8 = 8;
+/// A larger group splits, because foca scans all its members for each status.
+const MAX_GROUP_SIZE: usize = 256;
 
-/// The limit of members that foca knows.
-const MAX_FOCA_MEMBERS: usize = 256;
+/// Two groups merge if together they have at most so many members.
+const MERGED_GROUP_SIZE: usize = 192;
 
-impl foca::Identity for Index {
-    type Addr = Self;
+/// How soon foca gossips a new status. It then gossips once in each probe period.
+const FIRST_GOSSIP_DELAY: Duration = Duration::from_millis(100);
 
-    /// Never: this node refutes a Down by a higher incarnation.
-    fn renew(&self) -> Option<Self> {
-        None
-    }
+/// How long foca remembers a member that is not up, so that old gossip does not bring it back.
+const DOWN_MEMORY: Duration = Duration::from_secs(60);
 
-    fn addr(&self) -> Self {
-        *self
-    }
+/// The limit of timers that are held back, and of statuses that wait to be gossiped. Beyond it, a new foca starts.
+const MAX_BACKLOG: usize = 1_024;
 
-    /// There is no conflict: foca forgets one process before it hears of the next one with that name.
-    fn win_addr_conflict(&self, _: &Self) -> bool {
-        false
-    }
-}
-
-type Foca = foca::Foca<Index, Codec, ChaCha8Rng, NoCustomBroadcast>;
-
-/// A packet that foca has written. A member in the message is named as in datagrams, or as foca knows it.
-#[derive(Debug)]
-pub(crate) struct Written<Member = PeerRef> {
-    pub(crate) to: Index,
-    pub(crate) message: Message<Member>,
-    /// The members of which it tells.
-    pub(crate) about: Vec<Index>,
-}
-
-/// The probe of foca that is under way.
-#[derive(Clone, Copy, Debug)]
-struct Probe {
-    member: Id,
-    /// The incarnation in which the member is suspect if it does not answer.
-    incarnation: Incarnation,
-    number: ProbeNumber,
+/// The result of foca's last probe, and its next probe.
+#[derive(Debug, Default)]
+pub(crate) struct ProbeCycle {
+    /// The member that has not answered. foca suspects it in this incarnation.
+    pub(crate) failed: Option<(Id, Incarnation)>,
+    pub(crate) ping: Option<Ping>,
 }
 
 pub(crate) struct Swim {
-    foca: Foca,
-    own_hash: NameHash,
-    /// How often the number of members that foca knows was halved.
-    halvings: u32,
-    effects: Effects,
-    next_len: NextLen,
-    probe: Option<Probe>,
-    /// Whether the last probe went to the successor of this node.
-    probed_successor: bool,
-    /// How many more packets tell what this node says of itself. foca has only the updates about others in its queue.
-    own_transmissions: u8,
-    pending: PendingUpdates,
-    /// Errors that foca has reported. Each is a defect.
-    pub(crate) errors: u64,
-    /// Whether the members may have changed since the last check.
-    is_unchecked: bool,
-}
-
-/// The datagrams and timers that foca has asked for in one call.
-#[derive(Default)]
-struct Effects {
-    written: Vec<Written<Index>>,
-    has_failed: bool,
-    /// When the next probe begins.
-    next_probe: Option<Duration>,
-    probe_timer: Option<foca::Timer<Index>>,
-    /// The second half of a probe, when relays are asked.
-    relay_timer: Option<foca::Timer<Index>>,
-    /// The present cycle of foca's probes, and whether it has just begun.
-    cycle: Option<TimerToken>,
-    cycle_begins: bool,
+    foca: Instance,
+    /// The group of this node: the members whose name hashes begin with so many bits of its own.
+    group_bits: u32,
+    /// `ProbeRandomMember`, and when it is due.
+    probe_timer: Option<(FocaTimer, Instant)>,
+    /// `SendIndirectProbe`.
+    relay_timer: Option<FocaTimer>,
+    /// `ChangeSuspectToDown` and `RemoveDown`, each with the moment at which foca asked for it.
+    held: Vec<(FocaTimer, Instant)>,
 }
 
 impl Swim {
-    /// A foca that knows nobody but this node.
-    pub(crate) fn new(detector: &Detector, local: &LocalMember, seed: [u8; 32]) -> Self {
-        let next_len = NextLen::default();
-        let codec = Codec { next_len: NextLen::clone(&next_len) };
-        let rng = ChaCha8Rng::from_seed(seed);
-        let mut swim = Self {
-            foca: Foca::new(Index::OWN, foca_config(detector, local.room()), rng, codec),
-            own_hash: local.hash,
-            halvings: 0,
-            effects: Effects::default(),
-            next_len,
-            probe: None,
-            probed_successor: true,
-            own_transmissions: 0,
-            pending: PendingUpdates::default(),
-            errors: 0,
-            is_unchecked: false,
-        };
-        if let Some(refuted) = local.incarnation.checked_sub(1) {
-            swim.refute(refuted);
+    /// Returns a foca that knows nobody but this node.
+    pub(crate) fn new(settings: &Detector, local: &LocalMember, seed: [u8; 32]) -> Self {
+        Self {
+            foca: Instance::new(local.short_id(), settings, seed),
+            group_bits: 0,
+            probe_timer: None,
+            relay_timer: None,
+            held: Vec::new(),
         }
-        swim
     }
 
-    /// Replaces foca by one that knows the same members, and has nothing to tell of them.
+    pub(crate) fn usage(&self) -> [Usage; 3] {
+        [
+            Usage::new("group_members", self.foca.member_count(), MAX_GROUP_SIZE),
+            Usage::new("gossip_backlog", self.foca.backlog(), MAX_BACKLOG),
+            Usage::new("held_timers", self.held.len(), MAX_BACKLOG),
+        ]
+    }
+
+    /// Replaces foca by one that knows the group, and has nothing to gossip.
     pub(crate) fn restart(&mut self, cx: &mut Context<'_>) {
-        let mut swim = Self::new(&cx.config.detector, cx.local, cx.rng.random());
-        swim.own_transmissions = self.own_transmissions;
-        swim.errors += self.errors;
-        swim.halvings = self.halvings;
-        for member in cx.members.iter().filter(|member| member.is_up()) {
-            swim.apply(member, Audience::Nobody);
+        let new = Self::new(&cx.config.detector, cx.local, cx.rng.random());
+        #[cfg(test)]
+        let new = self.pass_crossings_to(new);
+        *self = Self { group_bits: self.group_bits, ..new };
+        if let Some(refuted) = cx.local.incarnation.checked_sub(1) {
+            self.refute(refuted, cx);
         }
-        *self = swim;
-        self.set_timer(cx);
-    }
-
-    fn call(&mut self, call: impl FnOnce(&mut Foca, &mut Effects) -> Result<(), foca::Error>) {
-        match call(&mut self.foca, &mut self.effects) {
-            // A faulty member may ask this node to relay a probe to itself.
-            Ok(()) | Err(foca::Error::IndirectForOurselves) => {}
-            Err(error) => {
-                self.errors += 1;
-                tracing::debug!(%error, "foca");
+        let members = cx.members;
+        for member in members.iter() {
+            if member.is_up() && is_in_group(member.short_id(), self.group_bits, cx) {
+                self.apply(member.short_id(), member.status, Gossip::No, cx);
             }
         }
     }
 
-    /// The member table has another status of a member. This node tells the audience.
-    ///
-    /// Rule 4: a higher incarnation overrides a Down. To foca a Down is final, so it does not keep members that are down.
-    pub(crate) fn apply(&mut self, member: &Entry, audience: Audience) {
-        if matches!(audience, Audience::Neighbours | Audience::Both) {
-            self.pending.add(member);
-        }
-        let waits_in_queue = matches!(audience, Audience::RandomMembers | Audience::Both);
-        if !waits_in_queue && !self.may_keep(member) {
-            return;
-        }
-        let index = member.id().index;
-        let is_kept = member.is_up() && self.may_keep(member);
-        // Before the update: foca ignores an Ack of a member that is down.
-        if !is_kept {
-            self.end_probe_of(index);
-        }
-        self.is_unchecked = true;
-        self.next_len.store(encoded_len(&member.update()), Ordering::Relaxed);
-        let state = to_foca(member.state());
-        let update = Member::new(index, member.status.incarnation, state);
-        self.call(|foca, effects| {
-            foca.apply_many(std::iter::once(update), waits_in_queue, effects)
-        });
-        // Its update stays in the queue.
-        if !is_kept {
-            self.forget(index);
-        }
-    }
-
-    /// foca forgets a member, because it is down, or because another process has its name now. foca moves its last member into the
-    /// gap, so the present cycle of probes may leave that one out.
-    pub(crate) fn forget(&mut self, member: Index) {
-        self.is_unchecked = true;
-        self.end_probe_of(member);
-        let down = std::iter::once(Member::down(member));
-        self.call(|foca, effects| foca.apply_many(down, false, effects));
-        self.call(|foca, effects| foca.handle_timer(foca::Timer::RemoveDown(member), effects));
-    }
-
-    /// Returns whether foca knows this member while it is up. In a large cluster that is so if the last `halvings` bits of its
-    /// name hash are those of this node. Fewer nodes probe each member then, but each probes fewer, so it is probed as often.
-    pub(crate) fn may_keep(&self, member: &Entry) -> bool {
-        let distance = member.hash().distance_from(self.own_hash);
-        distance.trailing_zeros() >= self.halvings
-    }
-
-    /// Limits the members that foca knows, because it goes through all of them for each update.
-    pub(crate) fn limit_members(&mut self, members: &Members) {
-        while self.foca.num_members() > MAX_FOCA_MEMBERS {
-            self.halvings += 1;
-            let known: Vec<Index> = self.foca.iter_members().map(|member| *member.id()).collect();
-            for index in known {
-                if !members.at(index).is_some_and(|member| self.may_keep(member)) {
-                    self.forget(index);
-                }
+    /// Tells foca of a change of the member table.
+    pub(crate) fn on_change(
+        &mut self,
+        change: &StatusChange,
+        spread: Spread,
+        cx: &mut Context<'_>,
+    ) {
+        let Some(id) = cx.members.exactly(&change.id).map(Entry::short_id) else { return };
+        if is_in_group(id, self.group_bits, cx) {
+            if change.was_up && change.changes_who_is_up {
+                self.remove(change.previous, cx);
+            }
+            if change.status.is_up() {
+                // Who is up travels by the broadcast.
+                let is_gossiped = spread == Spread::Yes && !change.changes_who_is_up;
+                self.apply(
+                    id,
+                    change.status,
+                    if is_gossiped { Gossip::Yes } else { Gossip::No },
+                    cx,
+                );
             }
         }
-        while self.halvings > 0 && self.foca.num_members() < MAX_FOCA_MEMBERS / 4 {
-            self.halvings -= 1;
-            for member in members.iter().filter(|member| member.is_up()) {
-                self.apply(member, Audience::Nobody);
-            }
+        if change.was_up && !change.status.is_up() && self.should_merge(cx) {
+            self.group_bits -= 1;
+            self.restart(cx);
         }
+        self.enforce_limits(cx);
     }
 
-    /// Others hold this node suspect or down. Returns its new incarnation, which refutes that.
-    pub(crate) fn refute(&mut self, accused: Incarnation) -> Incarnation {
-        // foca can refute a suspicion, not a Down.
-        let suspicion = Member::new(Index::OWN, accused, State::Suspect);
-        self.call(|foca, effects| foca.apply_many(std::iter::once(suspicion), false, effects));
-        // foca would tell one random member. This node tells its neighbours.
-        self.effects.written.clear();
-        self.announce_self();
-        accused + 1
+    /// Others hold this node suspect or down. foca takes the next incarnation, and gossips it.
+    pub(crate) fn refute(&mut self, accused: Incarnation, cx: &mut Context<'_>) {
+        let suspicion = Member::new(cx.local.short_id(), accused, State::Suspect);
+        let effects = self.foca.apply(suspicion, Gossip::No);
+        self.carry_out(effects, cx);
     }
 
-    /// Others have to hear what this node says of itself now.
-    pub(crate) const fn announce_self(&mut self) {
-        self.own_transmissions = MAX_TRANSMISSIONS;
-    }
-
-    /// A member that is up has sent a message. Returns what foca answers.
+    /// Hands foca the packet of a member that is up. Returns foca's packets to that member, which go back the same way.
     pub(crate) fn receive(
         &mut self,
-        from: &Entry,
-        message: Message,
-        local: &LocalMember,
-        members: &Members,
-    ) -> Vec<Written> {
-        // This node may not know the member that the message names. To foca it is `STRANGER` then, and foca repeats that in its
-        // answer.
-        let named = message.member();
-        let message = message.rename(|peer| {
-            if peer == local.peer_ref() {
-                return Index::OWN;
-            }
-            members.named(&peer).map_or(Index::STRANGER, |entry| entry.id().index)
+        id: ShortId,
+        packet: &[u8],
+        cx: &mut Context<'_>,
+    ) -> Vec<Box<[u8]>> {
+        let Some(author) = cx.members.named(id) else { return Vec::new() };
+        // The author has a larger group, because it has seen the cluster grow or shrink in another order.
+        let is_guest = !is_in_group(id, self.group_bits, cx);
+        if is_guest {
+            self.apply(id, author.status, Gossip::No, cx);
+        }
+        let mut effects = self.foca.handle_data(packet);
+        let replies = effects.packets.extract_if(.., |(to, _)| *to == id);
+        let replies = replies.map(|(_, packet)| packet).collect();
+        // foca takes everybody of whom it hears for a member. The member table has told it of all real ones.
+        let strangers = std::mem::take(&mut effects.joined);
+        self.carry_out(effects, cx);
+        for stranger in strangers {
+            self.remove(stranger, cx);
+        }
+        if is_guest {
+            self.remove(id, cx);
+        }
+        self.enforce_limits(cx);
+        replies
+    }
+
+    /// Ends foca's last probe and begins its next one, if that is due.
+    pub(crate) fn probe(&mut self, cx: &mut Context<'_>) -> ProbeCycle {
+        self.deliver_settled_timers(cx);
+        let now = cx.now;
+        let Some((timer, _)) = self.probe_timer.take_if(|(_, due)| *due <= now) else {
+            return ProbeCycle::default();
+        };
+        self.probe_indirectly(cx);
+        let mut effects = self.foca.handle_timer(timer);
+        let mut cycle = ProbeCycle::default();
+        // The verifier sends the Ping, because it retransmits it.
+        effects.packets.retain(|(to, packet)| {
+            let Some(number) = codec::ping_number(packet) else { return true };
+            let Some(member) = cx.members.named(*to) else { return true };
+            cycle.ping = Some(Ping { to: member.id(), number, packet: packet.clone() });
+            false
         });
-        let is_needed = match message {
-            Message::Gossip => false,
-            Message::Ack(_) => self.is_probing(from),
-            // Otherwise it answers a probe of the verifier. foca would take it for an answer of the member that it probes.
-            Message::ForwardedAck(target, _) => {
-                self.probe.is_some_and(|probe| probe.member.index == target)
+        for (timer, _) in &effects.timers {
+            if let FocaTimer::ChangeSuspectToDown { member_id, incarnation, .. } = timer {
+                cycle.failed = cx.members.named(*member_id).map(|entry| (entry.id(), *incarnation));
             }
-            _ => true,
-        };
-        if !is_needed {
-            return Vec::new();
         }
-        let is_kept = self.may_keep(from);
-        if !is_kept {
-            // foca would tell others of a sender that is new to it.
-            let state = to_foca(from.state());
-            let sender = Member::new(from.id().index, from.status.incarnation, state);
-            self.call(|foca, effects| foca.apply_many(std::iter::once(sender), false, effects));
-        }
-        self.hand_over(from.id().index, message);
-        let written = std::mem::take(&mut self.effects.written);
-        if !is_kept {
-            self.forget(from.id().index);
-        }
-        let mut answers = Vec::new();
-        for Written { to, message, about } in written {
-            let message = message.rename(|member| match named {
-                Some(stranger) if member == Index::STRANGER => stranger,
-                // Place 0 has no entry: it is this node.
-                _ => members.at(member).map_or(local.peer_ref(), Entry::peer_ref),
-            });
-            answers.push(Written { to, message, about });
-        }
-        answers
+        self.carry_out(effects, cx);
+        self.enforce_limits(cx);
+        cycle
     }
 
-    /// Hands foca a message of a member.
-    fn hand_over(&mut self, from: Index, message: Message<Index>) {
-        let header = Header {
-            src: from,
-            // The member table has its incarnation already.
-            src_incarnation: 0,
-            dst: Index::OWN,
-            message: message.into(),
-        };
-        if let Ok(packet) = write_header(&header) {
-            self.call(|foca, effects| foca.handle_data(&packet, effects));
+    /// foca's Ping has an answer, so this node need not wake up for relays.
+    pub(crate) fn ping_answered(cx: &mut Context<'_>) {
+        cx.timers.clear(Timer::Relays);
+    }
+
+    /// The time for a direct answer is over. foca asks relays, unless it has one.
+    pub(crate) fn probe_indirectly(&mut self, cx: &mut Context<'_>) {
+        if let Some(timer) = self.relay_timer.take() {
+            let effects = self.foca.handle_timer(timer);
+            self.carry_out(effects, cx);
         }
     }
 
-    /// Returns whether as many updates wait as the member table has `places`. foca keeps one for each member, so some are about
-    /// members that were forgotten since.
-    pub(crate) fn is_full(&self, places: usize) -> bool {
-        self.foca.updates_backlog() >= places
+    /// foca sends the statuses that wait to a few random members.
+    pub(crate) fn gossip(&mut self, cx: &mut Context<'_>) {
+        if self.foca.backlog() == 0 || self.foca.member_count() == 0 {
+            return;
+        }
+        cx.timers.set(Timer::Gossip, cx.now + cx.config.detector.probe_period);
+        let effects = self.foca.gossip();
+        self.carry_out(effects, cx);
     }
 
-    /// Drops the updates that wait, and the result of the present probe, because this node may have been cut off.
-    pub(crate) fn retract(&mut self, cx: &mut Context<'_>) {
-        if self.foca.updates_backlog() > 0 {
+    /// Tells foca that a member is alive or suspect.
+    fn apply(&mut self, id: ShortId, status: Status, gossip: Gossip, cx: &mut Context<'_>) {
+        // foca ignores a member that it remembers as down.
+        self.deliver_held(cx, |_, timer, _| *timer == FocaTimer::RemoveDown(id));
+        let state =
+            if status.state == MemberState::Suspect { State::Suspect } else { State::Alive };
+        let effects = self.foca.apply(Member::new(id, status.incarnation, state), gossip);
+        self.carry_out(effects, cx);
+    }
+
+    /// Tells foca that a process is not up, or not in the group.
+    fn remove(&mut self, id: ShortId, cx: &mut Context<'_>) {
+        let effects = self.foca.apply(Member::down(id), Gossip::No);
+        self.carry_out(effects, cx);
+    }
+
+    /// Delivers the ends of the suspicions that are over, and the removals of members that have been down for [`DOWN_MEMORY`].
+    fn deliver_settled_timers(&mut self, cx: &mut Context<'_>) {
+        let now = cx.now;
+        self.deliver_held(cx, |foca, timer, requested| match timer {
+            FocaTimer::ChangeSuspectToDown { member_id, incarnation, .. } => {
+                let member = foca.members().find(|member| member.id() == member_id);
+                member.is_none_or(|member| member.incarnation() != *incarnation)
+            }
+            _ => now - requested >= DOWN_MEMORY,
+        });
+    }
+
+    fn deliver_held(
+        &mut self,
+        cx: &mut Context<'_>,
+        is_due: impl Fn(&Instance, &FocaTimer, Instant) -> bool,
+    ) {
+        let foca = &self.foca;
+        let due: Vec<_> = self
+            .held
+            .extract_if(.., |(timer, requested)| is_due(foca, timer, *requested))
+            .collect();
+        for (timer, _) in due {
+            let effects = self.foca.handle_timer(timer);
+            self.carry_out(effects, cx);
+        }
+    }
+
+    /// Sends foca's packets, and keeps its timers.
+    fn carry_out(&mut self, effects: Effects, cx: &mut Context<'_>) {
+        cx.counters.swim_errors += u64::from(effects.has_failed);
+        for (to, packet) in effects.packets {
+            let Some(member) = cx.members.named(to) else { continue };
+            cx.send_now(member.id(), DetectorMessage::Swim(packet).into(), Transmission::Plain);
+        }
+        for (timer, after) in effects.timers {
+            // The first two replace only a timer that foca has made void, when its last member went down.
+            match timer {
+                FocaTimer::ProbeRandomMember(_) => self.probe_timer = Some((timer, cx.now + after)),
+                FocaTimer::SendIndirectProbe { .. } => {
+                    self.relay_timer = Some(timer);
+                    cx.timers.set(Timer::Relays, cx.now + after);
+                }
+                _ => self.held.push((timer, cx.now)),
+            }
+        }
+        if self.foca.backlog() > 0 && cx.timers.at(Timer::Gossip).is_none() {
+            cx.timers.set(Timer::Gossip, cx.now + FIRST_GOSSIP_DELAY);
+        }
+    }
+
+    fn enforce_limits(&mut self, cx: &mut Context<'_>) {
+        while self.foca.member_count() > MAX_GROUP_SIZE {
+            self.group_bits += 1;
             self.restart(cx);
-        } else {
-            self.pending = PendingUpdates::default();
-            self.excuse_probe();
+        }
+        if self.held.len() > MAX_BACKLOG || self.foca.backlog() > MAX_BACKLOG {
+            self.restart(cx);
         }
     }
 
-    pub(crate) fn usage(&self, places: usize) -> Usage {
-        Usage::new("updates", self.foca.updates_backlog(), places)
-    }
-
-    /// In debug builds every input ends here. foca must hold the same of each member as the member table.
-    #[cfg(debug_assertions)]
-    pub(crate) fn check(&mut self, members: &Members) {
-        if !std::mem::take(&mut self.is_unchecked) {
-            return;
+    fn should_merge(&self, cx: &Context<'_>) -> bool {
+        if self.group_bits == 0 || self.foca.member_count() > MERGED_GROUP_SIZE / 2 {
+            return false;
         }
-        let kept = members.iter().filter(|member| member.is_up() && self.may_keep(member)).count();
-        assert_eq!(self.foca.num_members(), kept, "the number of members");
-        if self.halvings > 0 {
-            // Comparing them after each input would take most of the time of a simulation.
-            return;
-        }
-        for member in self.foca.iter_members() {
-            let entry = members.at(*member.id()).expect("foca knows a forgotten member");
-            let status = entry.status;
-            assert_eq!(member.state(), to_foca(status.state), "{}", entry.name);
-            assert_eq!(member.incarnation(), status.incarnation, "{}", entry.name);
-        }
+        let up = cx.members.iter().filter(|member| member.is_up());
+        let merged = up.filter(|member| is_in_group(member.short_id(), self.group_bits - 1, cx));
+        merged.count() <= MERGED_GROUP_SIZE
     }
 }
 
-impl foca::Runtime<Index> for &mut Effects {
-    fn notify(&mut self, notification: Notification<'_, Index>) {
-        self.has_failed |= matches!(notification, Notification::ProbeFailed(..));
-    }
-
-    fn send_to(&mut self, to: Index, data: &[u8]) {
-        if let Ok((message, about)) = read_packet(data) {
-            self.written.push(Written { to, message, about });
-        }
-    }
-
-    fn submit_after(&mut self, event: foca::Timer<Index>, after: Duration) {
-        match event {
-            foca::Timer::ProbeRandomMember(cycle) => {
-                self.cycle_begins |= self.cycle.replace(cycle) != Some(cycle);
-                self.next_probe = Some(after);
-                self.probe_timer = Some(event);
-            }
-            foca::Timer::SendIndirectProbe { .. } => self.relay_timer = Some(event),
-            // `verifier` ends suspicions, and the member table forgets members that are down.
-            _ => {}
-        }
-    }
-}
-
-fn foca_config(detector: &Detector, room: usize) -> foca::Config {
-    foca::Config {
-        probe_period: detector.probe_period,
-        probe_rtt: detector.probe_timeout,
-        num_indirect_probes: NonZeroUsize::MIN,
-        max_transmissions: NonZeroU8::new(MAX_TRANSMISSIONS).unwrap_or(NonZeroU8::MIN),
-        // Unused: `submit_after` drops this timer.
-        suspect_to_down_after: detector.suspicion_timeout,
-        remove_down_after: None,
-        max_packet_size: NonZeroUsize::MIN.saturating_add(codec::FOCA_HEADER_LEN + room - 1),
-        notify_down_members: false,
-        periodic_announce: None,
-        periodic_announce_to_down_members: None,
-        periodic_gossip: None,
-    }
+/// Returns whether the name hash of a process begins with so many bits of this node's name hash.
+fn is_in_group(id: ShortId, group_bits: u32, cx: &Context<'_>) -> bool {
+    let difference = id.hash_prefix() ^ cx.local.short_id().hash_prefix();
+    difference.leading_zeros() >= group_bits
 }

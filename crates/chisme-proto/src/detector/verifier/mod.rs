@@ -1,433 +1,455 @@
-//! The verifier decides which members to probe again, which to suspect, and when a suspect is down.
+//! The verifier decides when a member is down, and when it is back.
 //!
-//! One member is probed in each probe period. Every second probe is one of foca, which suspects the member if no answer comes.
-//! The others go to the *successor* of this node, which is always the first alive member after its own name hash. foca does not
-//! know of these: only this module waits for their answers. Two rules go beyond that:
+//! Each member in doubt has one [`Verification`]. [`Evidence`] and deadlines move it from state to state, and an answer ends it.
 //!
-//! 1. A probe is repeated until it is answered: `retransmission`.
-//! 2. A suspect is told of the suspicion until it refutes it, and time in which this node hears nobody does not count:
-//!    `suspicion`.
+//! | file | subject |
+//! |---|---|
+//! | `state` | the states, their transitions and their deadlines: the whole decision |
+//! | `probing` | how often a member is probed in each state |
+//! | `retransmission` | the copies of one probe, and the choice of relays |
+//! | `ping` | the retransmission of foca's Ping |
+//! | `host_probe` | whether the host of a suspect is up |
+//! | `rtt` | round-trip times |
 //!
-//! Not everybody probes a suspect: `selection` says who does.
-//!
-//! One [`Verification`] stands for each member that this node probes or suspects. Some begin between foca's probes: a
-//! lifeline has ended (`crashes`), another node holds the member down, or many others have failed.
-//!
-//! ```text
-//! foca sends a Ping; without an answer it is sent again. At the probe timeout foca asks relays. After that, every fourth
-//! Ping goes through relays, too.
-//!   no answer for a probe period ──> suspect: each Ping now tells the member so
-//!     the member answers with a higher incarnation ──> alive
-//!     no answer for a suspicion timeout ──> down
-//!     another node has found the member down, and no answer comes at once ──> down
-//! Another node says that a member is down which this node does not suspect: if it is a verifier, it probes the member, and tells it so.
-//! Otherwise it probes once, and waits for a refutation.
-//! The lifeline to the member has ended, and its host refuses a Ping, because no process listens there.
-//!   another node has asked for a relayed Ping ──> crashed
-//!   three Pings are refused, and no relay reaches the member ──> down, also if the lifeline could not be opened
-//! ```
+//! This file keeps the verifications and their timer.
 
-mod crashes;
 mod host_probe;
-mod relays;
+mod ping;
+mod probing;
 mod retransmission;
 mod rtt;
-mod selection;
-mod suspicion;
-mod unverified;
+mod state;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::context::{Action, Context, FirstPing, Timer};
-use crate::limit::OncePer;
-use crate::membership::{AckDelays, StatusChange};
-use crate::types::{Id, Incarnation, Index, NameHash, ProbeNumber, Status};
-use crate::{Detector as Settings, Instant, MemberState, Usage};
-use crashes::{QUICK_PING_INTERVAL, QUICK_PINGS, RELAY_REQUEST_LIFETIME, RefusedPings};
-use host_probe::{Kernels, contradicts_busy};
-use relays::Relays;
+use crate::context::{Action, Context, Timer};
+use crate::membership::{Entry, RunTime, StatusChange};
+use crate::types::{Id, Index, NameHash, Status};
+use crate::wire::ProbeAck;
+use crate::{Detector as Settings, DownCause, DownReason, MemberState, ProbeId, Usage};
+use host_probe::HostProbes;
+use ping::OpenPing;
+use retransmission::Retransmission;
 use rtt::{MemberRoundTrips, RoundTrips};
-use suspicion::Suspicion;
-use unverified::UnverifiedSweep;
+use state::{Next, State, Verification};
 
-pub(crate) use retransmission::Reached;
+pub(crate) use state::{Evidence, Lifeline};
 
-/// The maximum number of members that are probed at the same time.
-pub(crate) const MAX_PROBED: usize = 256;
+/// While this node probes so many members, it starts no further probes of its own accord.
+const MAX_ACTIVE: usize = 256;
 
-/// If more are probed, each of them is probed less often.
-const PROBE_BACKOFF_THRESHOLD: usize = 32;
+/// For each so many members that it probes, it probes them less often. That bounds the rate of probes.
+const ACTIVE_PER_LOAD: usize = 32;
 
-/// How many of them are kept free for probes, when suspicions of others take the rest.
-const RESERVED_PROBE_SLOTS: usize = 16;
+/// How many further members are probed when a probe has failed, because many hosts may have died together. Without them,
+/// `crash-most` takes 18 s instead of 8 s.
+const PROBES_PER_FAILURE: usize = 2;
 
-/// The time between the probes to two suspects after a restart of all suspicions.
-const RESTART_STAGGER: Duration = Duration::from_millis(5);
+/// How many members that have never answered are probed at once, to make room in the member table.
+const UNVERIFIED_BATCH: usize = 64;
 
-/// A member that this node probes or suspects.
-#[derive(Debug)]
-struct Verification {
-    id: Id,
-    /// All probes carry it, and so do their answers.
-    number: ProbeNumber,
-    /// The incarnation that is probed or suspected.
-    incarnation: Incarnation,
-    /// When the first probe was sent, or when another node reported the suspicion.
-    begun: Instant,
-    pings_sent: u32,
-    /// Whether foca has begun it, and says when it has failed.
-    is_by_foca: bool,
-    /// The one timer of this verification.
-    next: Instant,
-    suspicion: Option<Suspicion>,
-    /// Since when another node holds the member down in this incarnation, and this node does not suspect it. The probes
-    /// tell it that.
-    accused_since: Option<Instant>,
-    /// Whether the suspicion of this node ends soon.
-    is_final_attempt: bool,
-    /// The next relays are the members that follow this name hash.
-    relays_after: NameHash,
-    refused: RefusedPings,
-    /// Whether an open lifeline to the member has ended.
-    lifeline_lost: bool,
+/// The way on which an answer came.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Route {
+    Direct,
+    Relay(Id),
 }
 
-/// The verifications, and how long answers take.
+/// An answer that this node has waited for.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Answer {
+    /// The time since the first copy of the probe, if this is the first answer and came directly.
+    pub(crate) delay: Option<Duration>,
+}
+
 #[derive(Debug)]
 pub(crate) struct Verifier {
     verifications: BTreeMap<Index, Verification>,
-    /// In how many of them this node probes the member itself.
+    /// When each verification is due.
+    due: BTreeSet<(RunTime, Index)>,
+    /// The number of verifications that are not Waiting.
     active: usize,
-    /// The timers of all verifications.
-    due: BTreeSet<(Instant, Index)>,
-    /// The number of the last verification outside of foca's probes. foca numbers those, so the verifications of two members may have
-    /// the same number.
-    number: ProbeNumber,
+    ping: Option<OpenPing>,
     round_trips: RoundTrips,
-    ack_delays: AckDelays,
     pub(crate) member_rtts: MemberRoundTrips,
-    /// Members that others could not reach a moment ago.
-    relay_requests: OncePer<Index>,
-    relays: Relays,
-    /// Members that this node would watch by a lifeline, but cannot.
-    pub(crate) without_lifeline: Vec<Index>,
-    /// How many probes have failed since the last answer.
-    failed_in_a_row: u32,
-    /// The last member that was probed because others did not answer.
+    host_probes: HostProbes,
+    /// The last relay through which an answer came.
+    last_relay: Option<Id>,
+    /// The last member that was probed out of turn.
     last_extra_probe: Option<NameHash>,
-    sweep: UnverifiedSweep,
-    kernels: Kernels,
 }
 
 impl Verifier {
     pub(crate) fn new(settings: &Settings) -> Self {
         Self {
             verifications: BTreeMap::new(),
-            active: 0,
             due: BTreeSet::new(),
-            number: 0,
+            active: 0,
+            ping: None,
             round_trips: RoundTrips::new(settings.probe_timeout),
-            ack_delays: AckDelays::default(),
             member_rtts: MemberRoundTrips::default(),
-            relay_requests: OncePer::new(RELAY_REQUEST_LIFETIME, MAX_PROBED),
-            relays: Relays::default(),
-            without_lifeline: Vec::new(),
-            failed_in_a_row: 0,
+            host_probes: HostProbes::new(),
+            last_relay: None,
             last_extra_probe: None,
-            sweep: UnverifiedSweep::default(),
-            kernels: Kernels::default(),
         }
     }
 
-    /// Returns the usage of the verifications, of those in which this node probes the member itself, of the members that others
-    /// could not reach, and of the relays.
-    pub(crate) fn usage(&self, places: usize) -> [Usage; 5] {
-        [
-            self.kernels.usage(),
-            Usage::new("inquiries", self.verifications.len(), places + MAX_PROBED),
-            Usage::new("members_asked", self.active, MAX_PROBED),
-            self.relay_requests.usage("doubted"),
-            self.relays.usage(),
-        ]
+    /// `places` is the size of the member table.
+    pub(crate) fn usage(&self, places: usize) -> [Usage; 2] {
+        [Usage::new("verifications", self.verifications.len(), places), self.host_probes.usage()]
     }
 
-    /// The first Ping of a probe has been sent. If too many members are being probed, it is not repeated, and only foca waits for
-    /// an answer.
-    pub(crate) fn probe_started(&mut self, ping: &FirstPing, cx: &mut Context<'_>) {
-        if self.active < MAX_PROBED {
-            self.begin(ping.to, Some(ping), cx);
+    /// Handles evidence about a member.
+    pub(crate) fn handle(&mut self, id: Id, evidence: Evidence, cx: &mut Context<'_>) {
+        let Some(member) = cx.members.exactly(&id) else { return };
+        let applies = match evidence {
+            Evidence::SignOfLife => member.state() == MemberState::Down && self.active < MAX_ACTIVE,
+            Evidence::Due => member.is_up() && self.active < MAX_ACTIVE,
+            _ => member.is_up(),
+        };
+        if !applies {
+            return;
         }
+        let mut verification = match self.remove(id.index) {
+            Some(known) => known,
+            None => idle(id, cx),
+        };
+        self.advance(&mut verification, member, evidence, cx);
+        self.insert(verification);
         self.set_timer(cx);
     }
 
-    /// Probes a member outside of foca's probes. Returns false if it is being probed or there is no room.
-    fn start_verification(&mut self, id: Id, cx: &Context<'_>) -> bool {
-        self.has_room() && self.begin(id, None, cx)
-    }
-
-    /// Like `start_verification`, but may use the slots reserved for probes.
-    fn start_urgent_verification(&mut self, id: Id, cx: &Context<'_>) -> bool {
-        self.active < MAX_PROBED && self.begin(id, None, cx)
-    }
-
-    /// Returns whether there is room outside of the places that are kept free for probes.
-    fn has_room(&self) -> bool {
-        self.active < MAX_PROBED - RESERVED_PROBE_SLOTS
-    }
-
-    /// Begins a verification, unless the member is being probed. `sent` is the first Ping of a probe, which is on its way already.
-    fn begin(&mut self, id: Id, sent: Option<&FirstPing>, cx: &Context<'_>) -> bool {
-        let Some(entry) = cx.members.exactly(&id) else { return false };
-        if self.is_probing(&id) {
-            return false;
-        }
-        let number = match sent {
-            Some(ping) => ping.number,
-            None => self.next_number(),
-        };
-        let mut verification = Verification::new(id, number, entry.status.incarnation, cx);
-        if let Some(ping) = sent {
-            verification.is_by_foca = ping.is_by_foca;
-            verification.pings_sent = 1;
-            verification.next = cx.now + self.round_trips.timeout();
-        }
-        if entry.state() == MemberState::Suspect {
-            // It must be told of the suspicion, and the first Ping of a probe does not do that.
-            verification.next = cx.now;
-            let known = self.verification(&id).and_then(|known| known.suspicion);
-            let suspected_at = known.map_or(cx.now, |known| known.suspected_at);
-            // It has one probe period to answer before the suspicion timeout starts.
-            let timeout_starts = cx.now + cx.config.detector.probe_period;
-            verification.suspicion = Some(Suspicion::new(suspected_at, timeout_starts));
-        }
-        self.insert(verification);
-        true
-    }
-
-    fn next_number(&mut self) -> ProbeNumber {
-        self.number = self.number.wrapping_add(1);
-        self.number
-    }
-
-    /// The member table has changed. A suspect stays under verification until it refutes the suspicion or is down.
+    /// The member table has changed. A refutation ends the verification, and so does any change of who is up.
     pub(crate) fn on_change(&mut self, change: &StatusChange, cx: &mut Context<'_>) {
         let index = change.id.index;
-        if change.status.state == MemberState::Suspect {
-            self.suspected(change.id, change.status.incarnation, cx);
-        } else if self.verifications.get(&index).is_some_and(|known| known.suspicion.is_some()) {
+        let to_exceed = self.verifications.get(&index).and_then(|known| known.to_exceed);
+        let is_refuted = to_exceed.is_some_and(|accused| change.status.incarnation > accused);
+        if change.changes_who_is_up {
             self.remove(index);
+        } else if is_refuted && let Some(verification) = self.remove(index) {
+            refuted(&verification, cx);
+        }
+        if change.status.state == MemberState::Suspect {
+            self.handle(change.id, Evidence::Suspected, cx);
         }
         self.set_timer(cx);
     }
 
-    /// Returns whether this node probes the member now.
-    fn is_probing(&self, id: &Id) -> bool {
-        self.verification(id).is_some_and(Verification::is_active)
-    }
-
-    /// Forgets a member.
-    pub(crate) fn forget(&mut self, index: Index) {
-        self.member_rtts.forget(index);
-        self.relays.forget(index);
-        self.remove(index);
-    }
-
-    /// Restarts all verifications, because others have ignored the Pings of the last session of this node.
-    pub(crate) fn restart(&mut self, cx: &mut Context<'_>) {
-        let mut begins = cx.now;
-        for mut verification in self.take_all() {
-            // Probing all at the same moment would be a burst.
-            begins = begins + RESTART_STAGGER;
-            verification.begun = begins;
-            verification.next = begins;
-            verification.pings_sent += 1;
-            if let Some(old) = verification.suspicion {
-                let new = Suspicion::new(begins, begins);
-                verification.suspicion = Some(Suspicion { is_active: old.is_active, ..new });
+    /// A member has answered a probe. Returns none if the answer belongs to no verification.
+    pub(crate) fn handle_ack(
+        &mut self,
+        id: Id,
+        ack: ProbeAck,
+        route: Route,
+        cx: &mut Context<'_>,
+    ) -> Option<Answer> {
+        if self.verifications.get(&id.index)?.probes.token != ack.token {
+            return None;
+        }
+        let mut verification = self.remove(id.index)?;
+        let mut answer = self.note_answer(&mut verification.probes, route, cx);
+        let alive = Action::Apply(id, Status::new(MemberState::Alive, ack.incarnation));
+        match verification.to_exceed {
+            None => {
+                self.measure_round_trip(id, &verification.probes, answer);
+                cx.act(alive);
             }
-            if !verification.is_active() {
-                verification.next = begins + cx.config.detector.suspicion_timeout;
+            Some(accused) if ack.incarnation > accused => {
+                // The member may have been away, so the delay says nothing of this node.
+                answer.delay = None;
+                cx.act(alive);
+                refuted(&verification, cx);
             }
-            self.insert(verification);
+            // This answers a probe from before the accusation.
+            Some(_) => self.insert(verification),
         }
         self.set_timer(cx);
+        Some(answer)
     }
 
-    /// This process was stopped for `late`. That time does not count. The time before does, because a node that is
-    /// stopped again and again must still find members down.
-    pub(crate) fn shift(&mut self, late: Duration) {
-        for mut verification in self.take_all() {
-            verification.begun = verification.begun + late;
-            verification.next = verification.next + late;
-            if let Some(suspicion) = &mut verification.suspicion {
-                suspicion.timeout_starts = suspicion.timeout_starts + late;
-            }
-            // The answer to the last probe may have waited, so it does not measure a round trip.
-            verification.pings_sent += 1;
-            self.insert(verification);
+    /// A member has answered an Echo. That ends a verification without an accusation, because the member may
+    /// still send its answers on a broken path (`subnet-path-breaks`).
+    pub(crate) fn path_found(&mut self, id: &Id, cx: &mut Context<'_>) {
+        if self.verifications.get(&id.index).is_some_and(|known| known.to_exceed.is_none()) {
+            self.remove(id.index);
+            self.set_timer(cx);
         }
     }
 
-    /// Handles all verifications that are due.
+    /// The host of a member has refused a probe, because no process listens there.
+    pub(crate) fn probe_refused(&mut self, probe: ProbeId, cx: &mut Context<'_>) {
+        cx.counters.pings_refused += 1;
+        let Some(verification) = self.verifications.get(&probe.index) else { return };
+        if verification.probes.token != probe.token {
+            return;
+        }
+        let id = verification.id;
+        if let State::Disconnected(_) = verification.state {
+            // A firewall may refuse for a distant member, whose answers through relays take as long.
+            self.member_rtts.note_delay(&id, cx.run_time() - verification.probes.first_sent);
+        }
+        self.handle(id, Evidence::ProbeRefused, cx);
+    }
+
+    /// A host has answered. Returns the members there that are frozen.
+    pub(crate) fn host_answered(&mut self, probe: ProbeId, cx: &mut Context<'_>) -> Vec<Id> {
+        let members = cx.members;
+        let host = members.at(probe.index).and_then(|member| host_probe::host_of(member, cx));
+        let in_doubt: Vec<Id> = self.verifications.values().map(|known| known.id).collect();
+        let mut frozen = Vec::new();
+        for id in in_doubt {
+            let Some(member) = members.exactly(&id) else { continue };
+            let is_on_host = host.is_some() && host_probe::host_of(member, cx) == host;
+            if !is_on_host || host_probe::is_replaced(member, cx) {
+                continue;
+            }
+            self.handle(id, Evidence::HostAnswered, cx);
+            if self.verifications.get(&id.index).is_some_and(|known| known.state == State::Frozen) {
+                frozen.push(id);
+            }
+        }
+        frozen
+    }
+
+    /// Probes the successor of this node on the ring, and the next members while they are suspect. So each suspicion has a node that
+    /// ends it, even if its accuser dies.
+    pub(crate) fn probe_successor(&mut self, cx: &mut Context<'_>) {
+        let members = cx.members;
+        for next in members.up_after(cx.local.hash) {
+            self.handle(next.id(), Evidence::Due, cx);
+            if next.is_alive() {
+                return;
+            }
+        }
+    }
+
+    /// The member table has no room for further members that have never answered. Each one that answers makes room.
+    pub(crate) fn probe_unverified(&mut self, cx: &mut Context<'_>) {
+        let count = UNVERIFIED_BATCH.saturating_sub(self.active);
+        self.probe_out_of_turn(count, |member| member.is_alive() && !member.has_answered, cx);
+    }
+
+    /// Sends the probes that are due, and ends the states whose deadline has come.
     pub(crate) fn timeout(&mut self, cx: &mut Context<'_>) {
-        self.relays.members_probed = self.active;
-        while let Some(&(at, index)) = self.due.first()
-            && at <= cx.now
+        self.retransmit_ping(cx);
+        let now = cx.run_time();
+        while let Some(&(due, index)) = self.due.first()
+            && due <= now
         {
-            let Some(mut verification) = self.remove(index) else { continue };
-            if self.next_step(&mut verification, cx) {
+            let Some(mut verification) = self.remove(index) else { break };
+            let Some(member) = cx.members.exactly(&verification.id) else { continue };
+            if verification.state == State::Frozen && host_probe::is_replaced(member, cx) {
+                self.advance(&mut verification, member, Evidence::AddressTaken, cx);
+            }
+            if self.deadline(&verification, cx).is_some_and(|deadline| deadline <= now) {
+                self.advance(&mut verification, member, Evidence::Timeout, cx);
+            }
+            if verification.state != State::Idle {
+                self.send_probe(&mut verification, member, cx);
+                self.schedule(&mut verification, cx);
                 self.insert(verification);
             }
         }
         self.set_timer(cx);
     }
 
-    /// Takes the next step of a verification: finds the member suspect or down, or probes it again. Returns false if the verification has
-    /// ended.
-    fn next_step(&mut self, verification: &mut Verification, cx: &mut Context<'_>) -> bool {
-        let Some(entry) = cx.members.exactly(&verification.id) else { return false };
-        let status = entry.status;
-        if !status.is_up() {
-            return false;
-        }
-        if !verification.is_active() {
-            return self.waited_for_others(verification, status, cx);
-        }
-        if status.state == MemberState::Alive && status.incarnation > verification.incarnation {
-            // It has refuted the suspicion of another node meanwhile, so it was there.
-            return false;
-        }
-        if self.has_process_ended(verification, cx) {
-            self.found_crash(verification.id, status.incarnation, cx);
-            return false;
-        }
-        if verification.suspicion.is_none()
-            && cx.now >= verification.probe_ends(&cx.config.detector)
-        {
-            verification.suspect(cx);
-            let suspect = Status::new(MemberState::Suspect, status.incarnation);
-            cx.act(Action::Apply(verification.id, suspect));
-            self.probe_failed(verification.id, cx);
-        }
-        let mut end = match verification.suspicion {
-            None => verification.probe_ends(&cx.config.detector),
-            Some(suspicion) => self.suspicion_deadline(&suspicion, &verification.id, cx),
-        };
-        if let Some(suspicion) = verification.suspicion
-            && suspicion.is_busy
-            && !contradicts_busy(verification, cx)
-        {
-            end = end.max(host_probe::busy_until(suspicion.suspected_at, cx));
-        }
-        if cx.now >= end {
-            let incarnation = status.incarnation.max(verification.incarnation);
-            cx.act(Action::Apply(verification.id, Status::new(MemberState::Down, incarnation)));
-            return false;
-        }
-        verification.is_final_attempt = match verification.suspicion {
-            // Many nodes suspect it then. One of them has made the last call.
-            Some(suspicion) if suspicion.is_reported_down => false,
-            Some(_) => cx.now + cx.config.detector.probe_timeout >= end,
-            None => false,
-        };
-        verification.probe(&self.relays, cx);
-        self.probe_host_of_suspect(verification, cx);
-        verification.next = end.min(cx.now + self.wait_after_ping(verification, cx));
-        true
-    }
-
-    /// Returns how long to wait for an answer to the last Ping.
-    fn wait_after_ping(&self, verification: &Verification, cx: &Context<'_>) -> Duration {
-        if verification.lifeline_lost && verification.pings_sent <= QUICK_PINGS {
-            return QUICK_PING_INTERVAL;
-        }
-        if verification.refused.count > 0 {
-            return self.answer_time();
-        }
-        if verification.is_busy() {
-            return host_probe::BUSY_PING_INTERVAL;
-        }
-        if verification.suspicion.is_some() {
-            let many = self.relays.members_probed.div_ceil(PROBE_BACKOFF_THRESHOLD).max(1);
-            return cx.config.detector.ask_period * u32::try_from(many).unwrap_or(1);
-        }
-        self.round_trips.wait_after(verification.pings_sent)
-    }
-
-    fn verification(&self, id: &Id) -> Option<&Verification> {
-        self.verifications.get(&id.index).filter(|verification| verification.id == *id)
-    }
-
-    /// Returns the verification to which an answer with this probe number belongs.
-    fn verification_mut(&mut self, id: &Id, number: ProbeNumber) -> Option<&mut Verification> {
-        let verification = self.verifications.get_mut(&id.index)?;
-        if verification.id == *id && verification.number == number {
-            Some(verification)
-        } else {
-            None
+    /// Starts all states again, because the members have not answered this node for a reason of its own.
+    pub(crate) fn restart(&mut self, cx: &Context<'_>) {
+        for verification in self.verifications.values_mut() {
+            verification.since = cx.run_time();
         }
     }
 
-    fn insert(&mut self, verification: Verification) {
-        let index = verification.id.index;
+    /// Concludes nothing for a while, and then starts all states again.
+    pub(crate) fn postpone(&mut self, cx: &mut Context<'_>) {
+        self.restart(cx);
+        cx.timers.set(Timer::Verifier, cx.now + cx.config.detector.ask_period);
+    }
+
+    /// The member table has forgotten a member.
+    pub(crate) fn forget(&mut self, index: Index) {
+        self.member_rtts.forget(index);
         self.remove(index);
-        self.due.insert((verification.next, index));
-        self.active += usize::from(verification.is_active());
-        self.verifications.insert(index, verification);
     }
 
-    /// Takes out all verifications and their timers.
-    fn take_all(&mut self) -> Vec<Verification> {
-        self.due.clear();
-        self.active = 0;
-        std::mem::take(&mut self.verifications).into_values().collect()
+    /// Makes a transition, and carries out what follows from it.
+    fn advance(
+        &mut self,
+        verification: &mut Verification,
+        member: &Entry,
+        evidence: Evidence,
+        cx: &mut Context<'_>,
+    ) {
+        verification.to_exceed = verification.to_exceed.max(member.status.incarnation_to_exceed());
+        if let Evidence::Reported(incarnation, _) | Evidence::StaleReport(incarnation) = evidence {
+            verification.to_exceed = verification.to_exceed.max(Some(incarnation));
+        }
+        let cause = match verification.state.next(evidence, cx) {
+            Next::Stay => return,
+            Next::ProbeNow => {
+                verification.probes.due = cx.run_time();
+                return;
+            }
+            Next::Enter(state) => return self.enter(verification, member, state, cx),
+            Next::Detected(reason) => {
+                cx.counters.crashes_found += u64::from(reason == DownReason::ProcessExited);
+                DownCause::new(reason, cx.run_time() - verification.probes.first_sent)
+            }
+            Next::Confirmed(cause) => cause,
+        };
+        let incarnation = member.status.incarnation.max(verification.to_exceed.unwrap_or(0));
+        cx.act(Action::DeclareDown(verification.id, incarnation, cause));
+        verification.state = State::Idle;
+    }
+
+    fn enter(
+        &mut self,
+        verification: &mut Verification,
+        member: &Entry,
+        state: State,
+        cx: &mut Context<'_>,
+    ) {
+        let has_probe_failed = state.is_suspicion() && !verification.state.is_suspicion();
+        verification.enter(state, cx);
+        if verification.state == State::Waiting {
+            self.schedule(verification, cx);
+        }
+        if has_probe_failed {
+            self.suspect(verification, member, cx);
+        }
+    }
+
+    /// A member has not answered a probe. Others may have failed with it.
+    fn suspect(&mut self, verification: &mut Verification, member: &Entry, cx: &mut Context<'_>) {
+        let incarnation = member.status.incarnation.max(verification.to_exceed.unwrap_or(0));
+        verification.to_exceed = Some(incarnation);
+        cx.act(Action::Apply(member.id(), Status::new(MemberState::Suspect, incarnation)));
+        cx.counters.probes_failed += 1;
+        // A node that reads late sees all its probes fail. Further ones would triple its traffic (`starved-readers`).
+        if cx.local.health.lateness() < cx.config.detector.probe_timeout {
+            self.probe_out_of_turn(
+                PROBES_PER_FAILURE,
+                |other| other.is_up() && other.id() != member.id(),
+                cx,
+            );
+        }
+    }
+
+    /// Probes the next members on the ring. Each node begins behind itself, so that together they soon probe all.
+    fn probe_out_of_turn(
+        &mut self,
+        count: usize,
+        is_wanted: impl Fn(&Entry) -> bool,
+        cx: &mut Context<'_>,
+    ) {
+        let members = cx.members;
+        let mut left = count.min(MAX_ACTIVE.saturating_sub(self.active));
+        for member in members.after(self.last_extra_probe.unwrap_or(cx.local.hash)) {
+            if left == 0 {
+                return;
+            }
+            let state = self.verifications.get(&member.id().index).map(|known| &known.state);
+            if is_wanted(member) && matches!(state, None | Some(State::Waiting)) {
+                self.last_extra_probe = Some(member.hash());
+                self.handle(member.id(), Evidence::Due, cx);
+                left -= 1;
+            }
+        }
+    }
+
+    /// Notes the time of the first answer to a probe, and the relay that has worked.
+    fn note_answer(
+        &mut self,
+        probes: &mut Retransmission,
+        route: Route,
+        cx: &Context<'_>,
+    ) -> Answer {
+        let mut answer = Answer { delay: None };
+        match route {
+            Route::Relay(relay) => self.last_relay = Some(relay),
+            Route::Direct if probes.first_answer.is_none() => {
+                answer.delay = Some(cx.run_time() - probes.first_sent)
+            }
+            Route::Direct => {}
+        }
+        probes.first_answer.get_or_insert(cx.run_time());
+        answer
+    }
+
+    /// Learns from an answer how far away a member is.
+    fn measure_round_trip(&mut self, id: Id, probes: &Retransmission, answer: Answer) {
+        let Some(delay) = answer.delay else { return };
+        self.member_rtts.note_delay(&id, delay);
+        // If there were several copies, the answered one is unknown (Karn's rule).
+        if probes.sent == 1 {
+            self.round_trips.measured(delay);
+            self.member_rtts.measured(&id, delay);
+        }
+    }
+
+    /// Returns the time in which a member usually answers. It may be further away than most.
+    fn answer_time(&self, id: &Id, cx: &Context<'_>) -> Duration {
+        let own = self.member_rtts.last_delay(id) * 2;
+        self.round_trips.timeout().max(own.min(cx.config.detector.probe_timeout))
+    }
+
+    fn deadline(&self, verification: &Verification, cx: &Context<'_>) -> Option<RunTime> {
+        verification.deadline(self.answer_time(&verification.id, cx), self.load(), cx)
+    }
+
+    /// Returns by which factor this node slows down, because it probes many members.
+    fn load(&self) -> u32 {
+        u32::try_from(1 + self.active / ACTIVE_PER_LOAD).unwrap_or(u32::MAX)
+    }
+
+    /// Sets when a verification is due: at its next probe or at its deadline.
+    fn schedule(&self, verification: &mut Verification, cx: &Context<'_>) {
+        let next_probe = cx.run_time() + self.probe_interval(verification, cx);
+        let deadline = self.deadline(verification, cx);
+        verification.probes.due = deadline.map_or(next_probe, |deadline| deadline.min(next_probe));
+    }
+
+    /// Keeps a verification, unless it is Idle.
+    fn insert(&mut self, verification: Verification) {
+        if verification.state == State::Idle {
+            return;
+        }
+        let index = verification.id.index;
+        self.due.insert((verification.probes.due, index));
+        self.active += usize::from(verification.state != State::Waiting);
+        self.verifications.insert(index, verification);
     }
 
     fn remove(&mut self, index: Index) -> Option<Verification> {
         let verification = self.verifications.remove(&index)?;
-        self.due.remove(&(verification.next, index));
-        self.active -= usize::from(verification.is_active());
+        self.due.remove(&(verification.probes.due, index));
+        self.active -= usize::from(verification.state != State::Waiting);
         Some(verification)
     }
 
-    /// Goes on with a verification at `at`, if its timer is not due before.
-    fn wake_by(&mut self, index: Index, at: Instant) {
-        if let Some(mut verification) = self.remove(index) {
-            verification.next = verification.next.min(at);
-            self.insert(verification);
-        }
-    }
-
     fn set_timer(&self, cx: &mut Context<'_>) {
-        match self.due.first() {
-            Some(&(at, _)) => cx.timers.set(Timer::Verifier, at),
+        let verification = self.due.first().map(|(due, _)| *due);
+        let ping = self.ping.as_ref().map(|ping| ping.copies.due);
+        match verification.into_iter().chain(ping).min() {
+            Some(due) => {
+                cx.timers.set(Timer::Verifier, cx.local.health.instant_of(due).max(cx.now))
+            }
             None => cx.timers.clear(Timer::Verifier),
         }
     }
 }
 
-impl Verification {
-    fn new(id: Id, number: ProbeNumber, incarnation: Incarnation, cx: &Context<'_>) -> Self {
-        Self {
-            id,
-            number,
-            incarnation,
-            begun: cx.now,
-            pings_sent: 0,
-            is_by_foca: false,
-            next: cx.now,
-            suspicion: None,
-            accused_since: None,
-            is_final_attempt: false,
-            relays_after: cx.local.hash,
-            refused: RefusedPings::default(),
-            lifeline_lost: false,
-        }
+/// A member has refuted an accusation. If that came from another member, that one may hold it down, and be unable to reach it
+/// (`member_that_a_firewall_lets_pass_reports_no_down`).
+fn refuted(verification: &Verification, cx: &mut Context<'_>) {
+    if matches!(verification.state, State::Probing | State::Confirming(_) | State::Contested) {
+        cx.act(Action::Broadcast(verification.id));
     }
+}
 
-    /// Returns whether this node probes the member itself.
-    fn is_active(&self) -> bool {
-        self.suspicion.is_none_or(|suspicion| suspicion.is_active)
-    }
+fn idle(id: Id, cx: &mut Context<'_>) -> Verification {
+    let now = cx.run_time();
+    let probes = Retransmission::new(cx);
+    Verification { id, state: State::Idle, started: now, since: now, to_exceed: None, probes }
 }

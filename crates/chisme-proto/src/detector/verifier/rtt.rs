@@ -46,12 +46,12 @@ impl RoundTrips {
     }
 
     /// Returns how long to wait for an answer after so many probes: each time twice as long, up to [`MAX_RETRANSMISSION_BACKOFF`].
-    pub(crate) fn wait_after(&self, pings_sent: u32) -> Duration {
+    pub(crate) fn wait_after(&self, copies_sent: u32) -> Duration {
         let first = self.timeout();
-        if pings_sent < 2 {
+        if copies_sent < 2 {
             return first;
         }
-        let doubled = first * 2_u32.pow(pings_sent.min(5) - 1);
+        let doubled = first * 2_u32.pow(copies_sent.min(5) - 1);
         doubled.min(MAX_RETRANSMISSION_BACKOFF)
     }
 }
@@ -66,6 +66,9 @@ fn smooth(known: Duration, sample: Duration) -> Duration {
 #[derive(Debug, Default)]
 pub(crate) struct MemberRoundTrips {
     measured: BTreeMap<Index, (Session, Duration)>,
+    /// How long the last probe of each member waited for its first response. Unlike a round trip, that is known after
+    /// retransmissions, too: a member that is further away than the others always gets a second copy.
+    delays: BTreeMap<Index, Duration>,
     /// The last measured member, until it is taken.
     last: Option<Id>,
 }
@@ -75,6 +78,19 @@ impl MemberRoundTrips {
         let smoothed = self.of(member).map_or(sample, |known| smooth(known, sample));
         self.measured.insert(member.index, (member.session, smoothed));
         self.last = Some(*member);
+    }
+
+    pub(super) fn note_delay(&mut self, member: &Id, delay: Duration) {
+        // A delay within the shortest timeout changes no deadline, so most members need no entry.
+        if delay * 2 > MIN_RETRANSMISSION_TIMEOUT {
+            self.delays.insert(member.index, delay);
+        } else {
+            self.delays.remove(&member.index);
+        }
+    }
+
+    pub(super) fn last_delay(&self, member: &Id) -> Duration {
+        self.delays.get(&member.index).copied().unwrap_or_default()
     }
 
     /// Takes the member that was measured since the last call.
@@ -90,6 +106,7 @@ impl MemberRoundTrips {
 
     pub(super) fn forget(&mut self, member: Index) {
         self.measured.remove(&member);
+        self.delays.remove(&member);
     }
 }
 

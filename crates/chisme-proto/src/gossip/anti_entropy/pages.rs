@@ -154,10 +154,9 @@ impl AntiEntropy {
     }
 }
 
-/// Returns the members that are up on a page and down here. The writer of the page asks them, so they hear that they are down
-/// here, and refute it. If this node may have been cut off, it asks them itself.
+/// Returns the members that are up on a page and down here. Either side may be wrong, so both probe them: this node now, and the
+/// writer of the page when it gets these rows.
 fn contested(page: &SyncPage, cx: &mut Context<'_>) -> Vec<SyncRow> {
-    let was_cut_off = cx.local.health.is_catching_up(&cx.config.detector, cx.now);
     let mut downs = Vec::new();
     for SyncRow { update, .. } in &page.rows {
         let Some(entry) = cx.members.find(update.hash()) else { continue };
@@ -167,10 +166,9 @@ fn contested(page: &SyncPage, cx: &mut Context<'_>) -> Vec<SyncRow> {
         if entry.state() != MemberState::Down || !update.status().is_up() {
             continue;
         }
-        if was_cut_off {
-            cx.act(Action::NotifyDown(entry.id()));
-        } else {
-            downs.extend(row(entry, entry.status));
+        cx.act(Action::CheckReturn(entry.id()));
+        if entry.endpoints().are_usable() {
+            downs.push(SyncRow { update: cx.members.update_about(entry), version: 0, len: 0 });
         }
     }
     downs

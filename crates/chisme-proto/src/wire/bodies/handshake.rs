@@ -43,8 +43,6 @@ pub(crate) struct HelloAck {
     pub(crate) known_session: Option<Session>,
     /// The port of the node that is looked for, if it lives on the same host.
     pub(crate) sibling_port: Option<u16>,
-    /// The address of a member that the caller should ask first, because the answerer has many callers.
-    pub(crate) referral: Option<SocketAddr>,
 }
 
 /// "Here is your challenge; let me in."

@@ -9,6 +9,7 @@ use echo::{Echo, EchoReply, Introduction};
 use handshake::{Hello, HelloAck, Notice, Proof, RefusalBody, Welcome};
 use keys::KeysBody;
 use message::MessageBody;
+use probe::{DetectorMessage, Probe, ProbeAck, Relay};
 use record::RecordBody;
 
 pub(super) mod anti_entropy;
@@ -16,8 +17,9 @@ pub(super) mod echo;
 pub(super) mod handshake;
 pub(super) mod keys;
 pub(super) mod message;
+pub(super) mod probe;
 pub(super) mod record;
-pub(super) mod swim;
+pub(super) mod update;
 
 numbered! {
     /// The kind of a datagram: its second byte. The formats of Hello to Refused never change.
@@ -34,7 +36,7 @@ numbered! {
         Welcome = 4 "welcome",
         /// In answer to a Proof or a HelloAck: no.
         Refused = 5 "refused",
-        /// One of the messages of SWIM: [`SwimMessage`](crate::SwimMessage).
+        /// A packet of foca, with one of the messages of SWIM: [`SwimMessage`](crate::SwimMessage).
         Swim = 6 "swim",
         /// Asks a process whether it is there.
         Echo = 7 "echo",
@@ -54,6 +56,14 @@ numbered! {
         Keys = 14 "keys",
         /// Spreads messages to all members, and finds those that are missing.
         Message = 15 "message",
+        /// Probes a member for the verifier.
+        Probe = 16 "probe",
+        /// In answer to a Probe.
+        ProbeAck = 17 "probe_ack",
+        /// Carries a foca packet, a Probe or a ProbeAck through a relay.
+        Relay = 18 "relay",
+        /// Broadcasts that members came up, moved, failed or left.
+        Updates = 19 "updates",
         /// Compares views.
         Sync = 0x40 "sync",
         /// About what members say of themselves.
@@ -76,8 +86,13 @@ pub(crate) enum Body<'a> {
     Proof(Proof),
     Welcome(Welcome),
     Refused(RefusalBody),
-    /// A SWIM packet, which [`swim::Packet::parse`] reads.
+    /// A packet, as foca wrote it.
     Swim(Cow<'a, [u8]>),
+    Probe(Probe),
+    ProbeAck(ProbeAck),
+    Relay(Relay),
+    /// Encoded once for all neighbours. [`update::parse_updates`] reads it.
+    Updates(Cow<'a, [u8]>),
     Echo(Echo),
     EchoReply(EchoReply),
     Leaving,
@@ -91,6 +106,16 @@ pub(crate) enum Body<'a> {
     Sync(SyncBody),
 }
 
+impl From<DetectorMessage> for Body<'_> {
+    fn from(message: DetectorMessage) -> Self {
+        match message {
+            DetectorMessage::Swim(packet) => Self::Swim(packet.into_vec().into()),
+            DetectorMessage::Probe(probe) => Self::Probe(probe),
+            DetectorMessage::ProbeAck(ack) => Self::ProbeAck(ack),
+        }
+    }
+}
+
 impl<'a> Body<'a> {
     pub(crate) const fn kind(&self) -> Kind {
         match self {
@@ -100,6 +125,10 @@ impl<'a> Body<'a> {
             Self::Welcome(_) => Kind::Welcome,
             Self::Refused(_) => Kind::Refused,
             Self::Swim(_) => Kind::Swim,
+            Self::Probe(_) => Kind::Probe,
+            Self::ProbeAck(_) => Kind::ProbeAck,
+            Self::Relay(_) => Kind::Relay,
+            Self::Updates(_) => Kind::Updates,
             Self::Echo(_) => Kind::Echo,
             Self::EchoReply(_) => Kind::EchoReply,
             Self::Leaving => Kind::Leaving,
@@ -121,7 +150,10 @@ impl<'a> Body<'a> {
             Self::Proof(proof) => encode(proof, out),
             Self::Welcome(welcome) => encode(welcome, out),
             Self::Refused(refusal) => encode(refusal, out),
-            Self::Swim(packet) => out.extend_from_slice(packet),
+            Self::Swim(bytes) | Self::Updates(bytes) => out.extend_from_slice(bytes),
+            Self::Probe(probe) => encode(probe, out),
+            Self::ProbeAck(ack) => encode(ack, out),
+            Self::Relay(relay) => encode(relay, out),
             Self::Echo(echo) => encode(echo, out),
             Self::EchoReply(reply) => encode(reply, out),
             Self::Leaving | Self::LeavingAck | Self::Lifeline => {}
@@ -142,6 +174,10 @@ impl<'a> Body<'a> {
             Kind::Welcome => Self::Welcome(decode_all(payload)?),
             Kind::Refused => Self::Refused(decode_all(payload)?),
             Kind::Swim => Self::Swim(payload.into()),
+            Kind::Probe => Self::Probe(decode_all(payload)?),
+            Kind::ProbeAck => Self::ProbeAck(decode_all(payload)?),
+            Kind::Relay => Self::Relay(decode_all(payload)?),
+            Kind::Updates => Self::Updates(payload.into()),
             Kind::Echo => Self::Echo(decode_all(payload)?),
             Kind::EchoReply => Self::EchoReply(decode_all(payload)?),
             Kind::Leaving if payload.is_empty() => Self::Leaving,
@@ -156,6 +192,7 @@ impl<'a> Body<'a> {
             Kind::Sync => Self::Sync(decode_all(payload)?),
         };
         let is_valid = match &body {
+            Self::Relay(relay) => relay.is_valid(),
             Self::Message(body) => body.is_valid(),
             Self::Record(body) => body.is_valid(),
             Self::Sync(body) => body.is_valid(),

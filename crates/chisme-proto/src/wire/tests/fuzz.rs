@@ -2,29 +2,36 @@
 //! encoded bodies read back.
 
 use std::net::{SocketAddr, SocketAddrV4, SocketAddrV6};
+use std::time::Duration;
 
 use proptest::array::uniform16;
 use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::{Strategy, any, prop_oneof, proptest};
-use proptest::sample::Index;
+use proptest::sample::{Index, select};
 
-use crate::types::NameHash;
+use crate::types::{NameHash, ProbeToken, ShortId, Status};
 use crate::wire::codec::Encode;
 use crate::wire::envelope::{HEADER_LEN, MAX_BODY};
 use crate::wire::{
-    Body, Challenge, EchoReply, Hello, HelloAck, Introduction, KeyOrder, KeysBody, Kind,
-    MIN_UPDATE_LEN, Message, MessageBody, MessagePart, Nonce, Notice, Origin, Packet, Proof,
-    RecordBody, RecordKey, RecordPart, RecordRequest, RecordRow, RefusalBody, Sender, Stamp,
-    StreamPage, StreamRow, Token, Update, Welcome, decode_all, encode, pad_to, parse,
+    Body, Challenge, DetectorMessage, EchoReply, Hello, HelloAck, Introduction, KeyOrder, KeysBody,
+    Kind, MAX_SWIM_PACKET, MIN_UPDATE_LEN, MessageBody, MessagePart, Nonce, Notice, Origin, Probe,
+    ProbeAck, Proof, RecordBody, RecordKey, RecordPart, RecordRequest, RecordRow, RefusalBody,
+    Relay, Sender, Stamp, StreamPage, StreamRow, Token, Update, Welcome, decode_all, encode,
+    pad_to, parse, parse_updates, write_updates,
 };
 use crate::{
-    Endpoints, KeyId, KeyReport, NodeName, RequestId, Session, StretchedCookie, VersionRange,
+    DownCause, DownReason, Endpoints, KeyId, KeyReport, MemberState, NodeName, RequestId, Session,
+    StretchedCookie, VersionRange,
 };
 
-fn a_name() -> impl Strategy<Value = NodeName> {
-    "[a-zA-Z0-9_.-]{1,127}@[a-zA-Z0-9_.-]{1,127}"
-        .prop_map(|text| NodeName::parse(&text).expect("valid"))
+pub(super) const ANY_NAME: &str = "[a-zA-Z0-9_.-]{1,127}@[a-zA-Z0-9_.-]{1,127}";
+
+/// Several updates with such names fit one datagram.
+pub(super) const SHORT_NAME: &str = "[a-z0-9]{1,20}@[a-z0-9]{1,20}";
+
+fn a_name(pattern: &'static str) -> impl Strategy<Value = NodeName> {
+    pattern.prop_map(|text| NodeName::parse(&text).expect("valid"))
 }
 
 fn a_session() -> impl Strategy<Value = Session> {
@@ -50,14 +57,30 @@ fn endpoints() -> impl Strategy<Value = Endpoints> {
     })
 }
 
-fn an_update() -> impl Strategy<Value = Update> {
-    (a_name(), endpoints(), a_session(), any::<u16>(), 0_u8..6).prop_map(
-        |(name, endpoints, session, incarnation, state)| Update {
-            name,
-            endpoints,
-            session,
-            incarnation,
-            state,
+fn a_status() -> impl Strategy<Value = Status> {
+    prop_oneof![
+        4 => (select(MemberState::ALL), any::<u16>())
+            .prop_map(|(state, incarnation)| Status::new(state, incarnation)),
+        1 => any::<u16>().prop_map(Status::forgotten),
+    ]
+}
+
+fn a_cause(names: &'static str) -> impl Strategy<Value = DownCause> {
+    (select(DownReason::ALL), any::<u32>(), option::of(a_name(names))).prop_map(
+        |(reason, millis, reported_by)| DownCause {
+            reason,
+            silence: Duration::from_millis(millis.into()),
+            reported_by,
+        },
+    )
+}
+
+/// Valid updates with each state and each cause. `names` is a pattern.
+pub(super) fn an_update(names: &'static str) -> impl Strategy<Value = Update> {
+    let usable = endpoints().prop_filter("no member has them", Endpoints::are_usable);
+    (a_name(names), a_session(), usable, a_status(), a_cause(names)).prop_map(
+        |(name, session, endpoints, status, cause)| {
+            Update::new(name, session, endpoints, status).with_cause(cause)
         },
     )
 }
@@ -102,17 +125,24 @@ struct Parts {
     port: Option<u16>,
     packet: Vec<u8>,
     record: RecordBody,
+    updates: Vec<Update>,
 }
 
 fn parts() -> impl Strategy<Value = Parts> {
-    let sender = (a_name(), endpoints(), any::<u16>())
+    let sender = (a_name(ANY_NAME), endpoints(), any::<u16>())
         .prop_map(|(name, endpoints, incarnation)| Sender { name, endpoints, incarnation });
     let numbers = (any::<u64>(), uniform16(any::<u8>()), any::<(u8, u8)>(), any::<u32>());
     let addrs = (an_addr(), option::of(an_addr()));
-    let last = (vec(any::<u8>(), 0..600), a_record_body());
-    let maybe = (option::of(a_name()), option::of(a_session()), option::of(any::<u16>()));
+    let last = (vec(any::<u8>(), 0..600), a_record_body(), vec(an_update(SHORT_NAME), 0..4));
+    let maybe = (option::of(a_name(ANY_NAME)), option::of(a_session()), option::of(any::<u16>()));
     (sender, numbers, addrs, maybe, last).prop_map(
-        |(sender, (nonce, challenge, (min, max), number), addrs, maybe, (packet, record))| Parts {
+        |(
+            sender,
+            (nonce, challenge, (min, max), number),
+            addrs,
+            maybe,
+            (packet, record, updates),
+        )| Parts {
             sender,
             nonce: Nonce(nonce),
             challenge: Challenge(challenge),
@@ -125,12 +155,13 @@ fn parts() -> impl Strategy<Value = Parts> {
             port: maybe.2,
             packet,
             record,
+            updates,
         },
     )
 }
 
 impl Parts {
-    /// One body of every kind except Sync (see `fuzz_sync`), and every Notice.
+    /// One body of every kind except Sync (see `fuzz_sync`), every Notice, and every Relay.
     fn bodies(&self) -> Vec<Body<'_>> {
         let Self { nonce, challenge, versions, number, addr, .. } = self.clone();
         let session = self.session.unwrap_or(Session::from_u64(1));
@@ -143,7 +174,7 @@ impl Parts {
         );
         let (request, report) =
             (RequestId(nonce.0), KeyReport { keys: vec![KeyId(number); 9], saved: true });
-        vec![
+        let mut bodies = vec![
             Body::Hello(Hello { versions, nonce, to: addr, wanted_name, sent_at: nonce.0 }),
             Body::HelloAck(HelloAck {
                 nonce,
@@ -152,12 +183,11 @@ impl Parts {
                 challenge,
                 known_session: self.session,
                 sibling_port: self.port,
-                referral: self.port.map(|port| ([10, 0, 0, 9], port).into()),
             }),
             Body::Proof(Proof { nonce, challenge, versions, to: addr }),
             Body::Welcome(Welcome { nonce }),
             Body::Refused(RefusalBody { nonce, challenge, code, versions, addr: maybe_addr }),
-            Body::Swim((&self.packet).into()),
+            Body::Updates(write_updates(&self.updates, MAX_BODY).0.into()),
             Body::Echo(token.into()),
             Body::EchoReply(EchoReply { token }),
             Body::Leaving,
@@ -179,11 +209,26 @@ impl Parts {
             Body::Message(MessageBody::Compare { after: 7, age: Some(number) }),
             Body::Message(MessageBody::RequestLatest),
             Body::Message(MessageBody::Streams(self.a_page())),
+        ];
+        let id = ShortId::new(NameHash::of(&self.sender.name), session);
+        for message in self.detector_messages() {
+            bodies.push(Body::Relay(Relay::To(id, message.clone())));
+            bodies.push(Body::Relay(Relay::From(id, message.clone())));
+            bodies.push(message.into());
+        }
+        bodies
+    }
+
+    fn detector_messages(&self) -> [DetectorMessage; 3] {
+        let token = ProbeToken(self.number.to_be_bytes());
+        let packet = &self.packet[..self.packet.len().min(MAX_SWIM_PACKET)];
+        [
+            DetectorMessage::Swim(packet.into()),
+            DetectorMessage::Probe(Probe { token, to_exceed: self.port }),
+            DetectorMessage::ProbeAck(ProbeAck { token, incarnation: self.sender.incarnation }),
         ]
     }
-}
 
-impl Parts {
     fn a_message(&self) -> MessagePart {
         MessagePart {
             origin: Origin { hash: NameHash::of(&self.sender.name), session: Session::from_u64(7) },
@@ -217,7 +262,7 @@ fn written(sender: &Sender, body: &Body<'_>) -> Vec<u8> {
 }
 
 /// Parses `bytes` as each kind. Checks that a parsed body encodes to no more bytes.
-fn parse_as_each_kind(bytes: &[u8]) {
+pub(super) fn parse_as_each_kind(bytes: &[u8]) {
     for kind in (0..=u8::MAX).filter_map(Kind::from_u8) {
         let Ok(parsed) = parse(kind, bytes) else { continue };
         let again = written(&parsed.sender, &parsed.body);
@@ -225,20 +270,20 @@ fn parse_as_each_kind(bytes: &[u8]) {
         let twice = parse(kind, &again).expect("we wrote it");
         assert_eq!((twice.sender, twice.body), (parsed.sender, parsed.body));
     }
-    if let Ok(packet) = Packet::parse(bytes) {
-        assert!(packet.updates.len() * MIN_UPDATE_LEN <= bytes.len());
+    if let Ok(updates) = parse_updates(bytes) {
+        assert!(updates.len() * MIN_UPDATE_LEN <= bytes.len());
     }
 }
 
 #[derive(Clone, Debug)]
-enum Mutation {
+pub(crate) enum Mutation {
     Flip(Index, u8),
     Cut(Index),
     Insert(Index, Vec<u8>),
     Repeat(Index, Index),
 }
 
-fn mutation() -> impl Strategy<Value = Mutation> {
+pub(crate) fn mutation() -> impl Strategy<Value = Mutation> {
     let at = any::<Index>;
     prop_oneof![
         (at(), any::<u8>()).prop_map(|(at, mask)| Mutation::Flip(at, mask)),
@@ -249,7 +294,7 @@ fn mutation() -> impl Strategy<Value = Mutation> {
 }
 
 impl Mutation {
-    fn apply(self, bytes: &mut Vec<u8>) {
+    pub(crate) fn apply(self, bytes: &mut Vec<u8>) {
         let place = |at: Index| at.index(bytes.len() + 1);
         match self {
             Self::Flip(at, mask) if !bytes.is_empty() => {
@@ -272,18 +317,6 @@ impl Mutation {
     }
 }
 
-fn a_packet() -> impl Strategy<Value = Vec<u8>> {
-    vec(an_update(), 0..5).prop_map(|updates| {
-        let mut bytes = Vec::new();
-        encode(&Message::<crate::wire::PeerRef>::Gossip, &mut bytes);
-        bytes.extend(u16::try_from(updates.len()).expect("few").to_be_bytes());
-        for update in &updates {
-            encode(update, &mut bytes);
-        }
-        bytes
-    })
-}
-
 proptest! {
     #[test]
     fn written_bodies_read_back(parts in parts()) {
@@ -294,21 +327,32 @@ proptest! {
         }
     }
 
-    #[test]
-    fn updates_read_back(update in an_update()) {
-        let mut bytes = Vec::new();
-        encode(&update, &mut bytes);
-        assert_eq!(decode_all(&bytes), Ok(update));
-    }
-
     /// bincode is no longer maintained. wincode can replace it without a change of the wire format.
     #[test]
-    fn wincode_reads_and_writes_the_same_bytes(update in an_update(), parts in parts()) {
+    fn wincode_reads_and_writes_the_same_bytes(update in an_update(ANY_NAME), parts in parts()) {
         let varint = wincode::config::Configuration::default().with_varint_encoding();
         let Endpoints { v4, v6, .. } = update.endpoints;
         let session = update.session.to_u64().to_be_bytes();
-        let name = update.name.as_str().to_owned();
-        same_in_wincode(varint, &update, &(name, v4, v6, session, update.incarnation, update.state));
+        let front = (update.name.as_str().to_owned(), v4, v6, session, update.incarnation);
+        if let Some(cause) = update.cause() {
+            let millis = u32::try_from(cause.silence.as_millis()).expect("it was a u32");
+            let reporter = cause.reported_by.as_ref().map(|name| name.as_str().to_owned());
+            same_in_wincode(varint, &update, &(front, 2_u32, cause.reason as u8, millis, reporter));
+        } else {
+            let state: u32 = match update.status().state {
+                MemberState::Alive => 0,
+                MemberState::Suspect => 1,
+                MemberState::Down => 3,
+                MemberState::Left => 4,
+            };
+            same_in_wincode(varint, &update, &(front, state));
+        }
+
+        let token = parts.number.to_be_bytes();
+        let probe = Probe { token: ProbeToken(token), to_exceed: parts.port };
+        let id = parts.nonce.0.to_be_bytes();
+        let relay = Relay::From(ShortId::from_bytes(id), DetectorMessage::Probe(probe));
+        same_in_wincode(varint, &relay, &(1_u32, id, 1_u32, token, parts.port));
 
         let Parts { nonce, challenge, versions: VersionRange { min, max }, .. } = parts;
         let code = parts.number.to_be_bytes()[0];
@@ -339,15 +383,6 @@ proptest! {
     }
 
     #[test]
-    fn damaged_packets_do_not_panic(
-        mut packet in a_packet(),
-        mutations in vec(mutation(), 0..6),
-    ) {
-        mutations.into_iter().for_each(|mutation| mutation.apply(&mut packet));
-        parse_as_each_kind(&packet);
-    }
-
-    #[test]
     fn padding_has_requested_length_and_is_skipped(parts in parts(), total in 448_usize..1_232) {
         let mut datagram = crate::wire::envelope::start();
         Body::Leaving.append_to(&parts.sender, &mut datagram);
@@ -374,23 +409,15 @@ where
 }
 
 #[test]
-fn packet_length_must_match_its_updates() {
-    let update = Update {
-        name: NodeName::parse("a@b").expect("valid"),
-        endpoints: Endpoints::one(SocketAddr::from(([10, 0, 0, 1], 1))),
-        session: Session::from_u64(1),
-        incarnation: 0,
-        state: 0,
-    };
-    let mut bytes = vec![6, 0, 2];
-    encode(&update, &mut bytes);
-    assert_eq!(bytes.len(), 3 + MIN_UPDATE_LEN);
-    assert!(Packet::parse(&bytes).is_err(), "one is missing");
-    encode(&update, &mut bytes);
-    let packet = Packet::parse(&bytes).expect("two updates");
-    assert_eq!((packet.message, packet.updates), (Message::Gossip, vec![update.clone(), update]));
-    bytes.push(0);
-    assert!(Packet::parse(&bytes).is_err(), "one byte too many");
+fn relayed_packet_must_fit_after_forwarding() {
+    let id = ShortId::from_bytes([1; 8]);
+    for (len, is_valid) in [(MAX_SWIM_PACKET, true), (MAX_SWIM_PACKET + 1, false)] {
+        let message = DetectorMessage::Swim(vec![0; len].into());
+        for relay in [Relay::To(id, message.clone()), Relay::From(id, message)] {
+            let bytes = written(&super::golden::sender(), &Body::Relay(relay));
+            assert_eq!(parse(Kind::Relay, &bytes).is_ok(), is_valid, "{len} bytes");
+        }
+    }
 }
 
 /// Memory is allocated for the bytes that exist, not for the claimed length. Otherwise the largest lengths
@@ -405,7 +432,9 @@ fn length_beyond_the_data_is_malformed() {
         let mut body = vec![1, 0, u8::try_from(name.len()).expect("short")];
         body.extend(&name);
         assert!(parse(Kind::Leaving, &body).is_err(), "{len}");
-        let packet = [&[6, 0xff, 0xff][..], &name].concat();
-        assert!(Packet::parse(&packet).is_err(), "{len}");
+        assert!(parse_updates(&[&[0xff, 0xff][..], &name].concat()).is_err(), "{len}");
+        // To, a short id, Swim, and the length of the packet.
+        let relay = [&[0][..], &[1; 8], &[0], &name].concat();
+        assert!(decode_all::<Relay>(&relay).is_err(), "{len}");
     }
 }

@@ -5,27 +5,14 @@ use proptest::option;
 use proptest::prelude::{Strategy, any, prop, prop_oneof, proptest};
 use proptest::sample::Index;
 
-use super::fuzz::a_hash;
-use super::golden::{addr, sender};
+use super::fuzz::{SHORT_NAME, a_hash, an_update};
+use super::golden::sender;
 use crate::types::{BucketBits, BucketSet, Digests};
-use crate::wire::{Body, Kind, SyncBody, SyncPage, SyncRow, Update, parse};
-use crate::{Endpoints, NodeName, Session};
+use crate::wire::{Body, Kind, SyncBody, SyncPage, SyncRow, parse};
 
 fn a_row() -> impl Strategy<Value = SyncRow> {
-    ("[a-z0-9]{1,20}@[a-z0-9]{1,20}", any::<(u64, u16)>(), 0..6_u8, 1..u16::MAX).prop_map(
-        |(name, (session, incarnation), state, port)| {
-            let mut at = addr("10.0.0.2:1");
-            at.set_port(port);
-            let update = Update {
-                name: NodeName::parse(&name).expect("valid"),
-                endpoints: Endpoints::one(at),
-                session: Session::from_u64(session),
-                incarnation,
-                state,
-            };
-            SyncRow { update, version: session, len: incarnation % 16_385 }
-        },
-    )
+    (an_update(SHORT_NAME), any::<u64>(), 0..=16_384_u16)
+        .prop_map(|(update, version, len)| SyncRow { update, version, len })
 }
 
 fn some_buckets() -> impl Strategy<Value = BucketSet> {

@@ -140,7 +140,6 @@ fn hello_ack() {
         challenge: CHALLENGE,
         known_session: None,
         sibling_port: None,
-        referral: None,
     };
     check_body("hello ack", &sender(), &Body::HelloAck(plain.clone()));
     let (known_session, sibling_port) =
@@ -148,12 +147,7 @@ fn hello_ack() {
     check_body(
         "hello ack, full",
         &sender(),
-        &Body::HelloAck(HelloAck {
-            known_session,
-            sibling_port,
-            referral: Some(plain.observed),
-            ..plain
-        }),
+        &Body::HelloAck(HelloAck { known_session, sibling_port, ..plain }),
     );
 }
 
@@ -175,12 +169,6 @@ fn refused() {
         addr: Some(addr("10.0.0.8:4747")),
     };
     check_body("refused", &sender(), &Body::Refused(body));
-}
-
-#[test]
-fn swim() {
-    // Ping 9; nothing piggybacked.
-    check_body("swim", &sender(), &Body::Swim([0, 9][..].into()));
 }
 
 #[test]
@@ -285,11 +273,10 @@ fn hello_ack_is_shorter_than_hello() {
         challenge: CHALLENGE,
         known_session: Some(Session::from_u64(u64::MAX)),
         sibling_port: Some(u16::MAX),
-        referral: Some(([0xffff_u16; 8], u16::MAX).into()),
     };
     let receiver = Session::from_u64(1);
     let largest = seal(&sender, receiver, &Body::HelloAck(ack));
-    assert_eq!(largest.len(), 422);
+    assert_eq!(largest.len(), 401);
 
     let to = addr("10.0.0.9:4747");
     let small = Hello { versions: VERSIONS, nonce: NONCE, to, wanted_name: None, sent_at: SENT_AT };

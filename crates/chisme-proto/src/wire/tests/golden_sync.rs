@@ -1,12 +1,12 @@
 //! Golden vectors of Sync bodies, in `golden_sync.txt`.
 
 use super::golden::{addr, check, check_body_in, hex, sender};
-use crate::types::{BucketBits, BucketSet, Digests, NameHash};
+use crate::types::{BucketBits, BucketSet, Digests, NameHash, Status};
 use crate::wire::envelope::HEADER_LEN;
 use crate::wire::{
     Body, Kind, SyncBody, SyncPage, SyncRow, Update, attach_digest, attach_revoked, parse,
 };
-use crate::{Endpoints, KeyId, NodeName, Session};
+use crate::{Endpoints, KeyId, MemberState, NodeName, Session};
 
 const FIXTURE: &str = include_str!("golden_sync.txt");
 
@@ -14,14 +14,13 @@ fn check_body(name: &str, body: SyncBody) {
     check_body_in(FIXTURE, name, &sender(), &Body::Sync(body));
 }
 
-fn row(name: &str, incarnation: u16, state: u8) -> SyncRow {
-    let update = Update {
-        name: NodeName::parse(name).expect("valid"),
-        endpoints: Endpoints::one(addr("10.0.0.2:4747")),
-        session: Session::from_u64(0x5152_5354_5556_5758),
-        incarnation,
-        state,
-    };
+fn row(name: &str, incarnation: u16, state: MemberState) -> SyncRow {
+    let update = Update::new(
+        NodeName::parse(name).expect("valid"),
+        Session::from_u64(0x5152_5354_5556_5758),
+        Endpoints::one(addr("10.0.0.2:4747")),
+        Status::new(state, incarnation),
+    );
     SyncRow { update, version: 0, len: 0 }
 }
 
@@ -84,8 +83,8 @@ fn page() {
         complete: true,
         waits_for_request: false,
         rows: (vec![
-            SyncRow { version: 4, len: 300, ..row("n2@host", 3, 0) },
-            row("n3@host", 4, 5),
+            SyncRow { version: 4, len: 300, ..row("n2@host", 3, MemberState::Alive) },
+            row("n3@host", 4, MemberState::Left),
         ]),
     };
     check_body("sync: page", SyncBody::Page(page));
@@ -99,21 +98,33 @@ fn member_digest() {
 
 #[test]
 fn page_with_invalid_row_is_malformed() {
-    let mut nowhere = row("n2@host", 0, 0);
+    let mut nowhere = row("n2@host", 0, MemberState::Alive);
     nowhere.update.endpoints = Endpoints::default();
-    let too_long = SyncRow { len: 16_385, ..row("n2@host", 0, 0) };
-    for bad in [row("n2@host", 0, 6), nowhere, too_long] {
-        let page = SyncPage {
-            buckets: BucketSet::default(),
-            above: None,
-            up_to: NameHash::default(),
-            complete: false,
-            waits_for_request: false,
-            rows: (vec![bad]),
-        };
-        let body = Body::Sync(SyncBody::Page(page));
-        let mut datagram = Vec::new();
-        body.append_to(&sender(), &mut datagram);
-        assert!(parse(Kind::Sync, &datagram).is_err());
+    let too_long = SyncRow { len: 16_385, ..row("n2@host", 0, MemberState::Alive) };
+    for bad in [nowhere, too_long] {
+        assert!(parse(Kind::Sync, &page_with(bad)).is_err());
     }
+
+    let mut datagram = page_with(row("n2@host", 0, MemberState::Left));
+    assert!(parse(Kind::Sync, &datagram).is_ok());
+    // The version and the length of the record follow the state.
+    let state = datagram.len() - 3;
+    assert_eq!(datagram[state], 4);
+    datagram[state] = 5;
+    assert!(parse(Kind::Sync, &datagram).is_err(), "Left is the last state");
+}
+
+/// Returns the sections of a page with one row.
+fn page_with(row: SyncRow) -> Vec<u8> {
+    let page = SyncPage {
+        buckets: first_and_last(),
+        above: None,
+        up_to: NameHash::default(),
+        complete: false,
+        waits_for_request: false,
+        rows: vec![row],
+    };
+    let mut datagram = Vec::new();
+    Body::Sync(SyncBody::Page(page)).append_to(&sender(), &mut datagram);
+    datagram
 }

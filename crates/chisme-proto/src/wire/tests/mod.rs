@@ -1,8 +1,10 @@
 //! Tests of the wire format: golden vectors fix the bytes, and property tests feed the parser hostile input.
 
-mod fuzz;
+pub(crate) mod fuzz;
 mod fuzz_sync;
+mod fuzz_updates;
 pub(crate) mod golden;
+mod golden_detector;
 mod golden_messages;
 mod golden_records;
 mod golden_sync;

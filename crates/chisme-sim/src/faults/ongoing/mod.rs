@@ -410,7 +410,7 @@ impl Ongoing {
             self.rules.push(world.rule(back, link.clone(), None));
         }
         world.reset_lifelines();
-        if link.clog {
+        if link.clog || link.reject {
             self.separate(&self.nodes.clone(), &self.others.clone(), world);
         } else {
             self.disturb_links(self.nodes.clone(), self.others.clone(), world);

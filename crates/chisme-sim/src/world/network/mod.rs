@@ -93,6 +93,8 @@ pub(crate) enum Fate {
     Lost,
     /// Held back while the link is clogged. The journey begins after the release.
     Held(Journey),
+    /// Stopped by a firewall at the receiver, which it reaches after this time.
+    Rejected(Duration),
     Arrives(Journey),
 }
 
@@ -142,6 +144,7 @@ struct PendingDelivery {
     replayed_after: Option<Duration>,
     damage: Damage,
     is_held: bool,
+    is_rejected: bool,
 }
 
 impl Network {
@@ -242,6 +245,11 @@ impl Network {
     /// Returns what a link does to TCP connections, and counts it.
     pub(crate) fn tcp(&mut self, from: usize, to: usize, now: Instant) -> Option<Tcp> {
         for rule in self.rules.iter_mut().rev() {
+            // A connection needs both directions.
+            if rule.link.reject && (rule.is_about(from, to, now) || rule.is_about(to, from, now)) {
+                rule.effects.add(Setting::Reject, true);
+                return Some(Tcp::Reset);
+            }
             if let Some(tcp) = rule.link.tcp
                 && rule.is_about(from, to, now)
             {
@@ -272,6 +280,9 @@ impl Network {
             }
         }
         let journey = self.journey(&pending, draw);
+        if pending.is_rejected {
+            return Fate::Rejected(journey.after);
+        }
         if pending.is_held { Fate::Held(journey) } else { Fate::Arrives(journey) }
     }
 
@@ -336,6 +347,8 @@ impl Network {
         }
         dice.effects.add(Setting::Clog, link.clog);
         pending.is_held |= link.clog;
+        dice.effects.add(Setting::Reject, link.reject);
+        pending.is_rejected |= link.reject;
         true
     }
 

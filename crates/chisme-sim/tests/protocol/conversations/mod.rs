@@ -13,12 +13,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use chisme_proto::{Event, Instant, Received};
-use chisme_sim::{Cluster, describe, dissect, millis, secs};
+use chisme_sim::{Cluster, describe, describe_cause, dissect, millis, secs};
 
 const REPORTS: &str = " reports: ";
 
-/// Periodic messages of anti-entropy, which conversations omit.
-const BACKGROUND: [&str; 3] = ["sync", "record", "gossip"];
+/// Gossip, the broadcast and anti-entropy, which conversations omit.
+const BACKGROUND: [&str; 4] = ["sync", "record", "gossip", "updates"];
 
 struct Conversation {
     cluster: Cluster,
@@ -115,7 +115,7 @@ impl Conversation {
         for label in &self.started {
             let events = self.cluster.log(label).events.iter().filter(|(at, _)| *at > since);
             for (_, event) in events {
-                let text = describe(event).or_else(|| match event {
+                let text = membership_change(event).or_else(|| match event {
                     Event::NameConflict { .. } => Some("name conflict".to_owned()),
                     Event::Refused { by_peer: true, reason, .. } => {
                         Some(format!("refused: {reason}"))
@@ -141,6 +141,17 @@ impl Conversation {
         let is_there = |label: &&String| self.cluster.address(label).ip() == addr.ip();
         self.started.iter().find(is_there).expect("only these nodes have addresses")
     }
+}
+
+/// Describes a membership change, and a Down with its cause.
+fn membership_change(event: &Event) -> Option<String> {
+    let change = describe(event)?;
+    if let Event::Down(member) = event
+        && let Some(cause) = &member.down_cause
+    {
+        return Some(format!("{change}: {}", describe_cause(cause)));
+    }
+    Some(change)
 }
 
 /// Returns the variant of a Message body. PROTOCOL.md has them under "Messages".

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use chisme_proto::MemberState;
-use chisme_sim::{Cluster, few_seeds, secs};
+use chisme_sim::{Cluster, few_seeds, millis, secs};
 
 fn formed(nodes: usize, seed: u64) -> Cluster {
     let mut cluster = Cluster::of(nodes, seed);
@@ -44,6 +44,82 @@ fn process_may_freeze_for_ten_seconds() {
         cluster.run_for(secs(20));
         assert_eq!(cluster.count_kind("down", since), 0);
         cluster.assert_complete();
+    }
+}
+
+/// The guides promise 11 to 13 s after the freeze, and that all members follow the first within a second.
+#[test]
+fn hung_process_is_down_everywhere_within_a_second() {
+    for nodes in [2, 5, 64] {
+        for seed in few_seeds(3, 10) {
+            let mut cluster = formed(nodes, seed);
+            let since = cluster.now();
+            cluster.freeze("n1");
+            cluster.run_for(secs(20));
+            let mut times = Vec::new();
+            for label in cluster.running().iter().filter(|label| *label != "n1") {
+                times.push(cluster.when(label, "down n1", since).expect("it is down") - since);
+            }
+            times.sort_unstable();
+            let first = times[0];
+            assert!((millis(10_990)..=millis(13_010)).contains(&first), "{nodes} nodes: {times:?}");
+            assert!(times.iter().all(|time| *time <= first + secs(1)), "{nodes} nodes: {times:?}");
+        }
+    }
+}
+
+#[test]
+fn one_broken_link_does_not_cut_a_freeze_short_for_others() {
+    for seed in few_seeds(6, 30) {
+        let mut cluster = formed(8, seed);
+        let since = cluster.now();
+        cluster.partition_oneway(&["n2"], &["n1"]);
+        cluster.freeze("n1");
+        cluster.run_for(secs(8));
+        cluster.thaw("n1");
+        cluster.run_for(secs(5));
+        for label in cluster.running().iter().filter(|label| *label != "n2") {
+            assert_eq!(cluster.when(label, "down n1", since), None, "{label}");
+        }
+    }
+}
+
+/// The minority returns with Downs about all others. Nobody probes hosts, so only time protects the member that pauses.
+#[test]
+fn pause_while_a_partition_heals_causes_no_down() {
+    for seed in few_seeds(4, 20) {
+        let mut cluster = Cluster::builder()
+            .nodes(12)
+            .seed(seed)
+            .configure(|_, setup| setup.config.detector.busy_timeout = Duration::ZERO)
+            .formed();
+        let since = cluster.now();
+        let minority = ["n5", "n6", "n7"];
+        cluster.partition(&minority);
+        cluster.run_for(secs(10));
+        cluster.freeze("n11");
+        cluster.heal();
+        cluster.run_for(secs(2));
+        cluster.thaw("n11");
+        cluster.expect_complete_within(secs(5));
+        for label in cluster.running().iter().filter(|label| !minority.contains(&label.as_str())) {
+            assert_eq!(cluster.when(label, "down n11", since), None, "{label}");
+        }
+    }
+}
+
+#[test]
+fn frozen_process_that_is_killed_is_down_at_once() {
+    for seed in few_seeds(2, 10) {
+        let mut cluster = formed(16, seed);
+        cluster.network().port_unreachable = true;
+        let since = cluster.now();
+        cluster.freeze("n3");
+        cluster.run_for(secs(6));
+        cluster.crash("n3");
+        cluster.expect_within(millis(200), "all know of the crash", |c| {
+            c.count("down n3", since) == 15
+        });
     }
 }
 

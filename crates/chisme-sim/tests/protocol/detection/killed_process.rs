@@ -82,6 +82,41 @@ fn faults_of_tcp_cause_no_suspicion() {
     }
 }
 
+/// For the members that the firewall rejects, the process looks as if it had exited.
+#[test]
+fn member_that_a_firewall_lets_pass_reports_no_down() {
+    for seed in few_seeds(4, 20) {
+        for nodes in [6, 32] {
+            let mut cluster = formed(nodes, seed);
+            let since = cluster.now();
+            cluster.begin_fault(
+                "link = { from = 'node[2..]', to = 'node[0]', is = { reject = true } }",
+            );
+            cluster.run_for(secs(70));
+            assert_eq!(cluster.comings_and_goings("n1", since), Vec::<String>::new());
+            cluster.assert_complete();
+        }
+    }
+}
+
+/// Answers through relays take longer than the shortest timeouts.
+#[test]
+fn firewall_of_a_distant_member_causes_no_down() {
+    for seed in few_seeds(3, 10) {
+        for rejected in 2..8 {
+            let mut cluster = formed(8, seed);
+            cluster.begin_fault("link = { from = 'node[0]', to = 'rest', both_ways = true, is = { latency = '75ms' } }");
+            let since = cluster.now();
+            let link = format!(
+                "link = {{ from = 'node[{rejected}]', to = 'node[0]', is = {{ reject = true }} }}"
+            );
+            cluster.begin_fault(link.as_str());
+            cluster.run_for(secs(20));
+            assert_eq!(cluster.count_kind("down", since), 0, "n{rejected} is rejected");
+        }
+    }
+}
+
 #[test]
 fn nodes_that_leave_at_once_are_never_down() {
     for (seed, step) in few_seeds(4, 20).flat_map(|seed| [(seed, 1), (seed, 2)]) {

@@ -1,7 +1,9 @@
 //! Failure detection: members that have failed are declared down, and no others.
 
 mod crash;
+mod down_reasons;
 mod false_accusations;
+mod flapping;
 mod freeze;
 mod killed_process;
 mod packet_loss;

@@ -182,6 +182,8 @@ fn nodes_started_together_spread_their_probes() {
     let probes = |cluster: &Cluster| -> u64 {
         (0..40).map(|n| cluster.counters(&format!("n{n}")).probes_sent).sum()
     };
+    // foca waits for one probe period before its first probe.
+    cluster.run_for(secs(1));
     let mut tenths = Vec::new();
     for _ in 0..10 {
         let before = probes(&cluster);

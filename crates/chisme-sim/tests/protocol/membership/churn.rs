@@ -36,35 +36,6 @@ fn bytes_sent(cluster: &Cluster, labels: &[String]) -> u64 {
 }
 
 #[test]
-fn busy_seed_leaves_newcomers_to_others() {
-    for seed in seeds(1) {
-        let mut cluster = Cluster::new(seed);
-        start(&mut cluster, &labels(0..250));
-        cluster.expect_complete_within(secs(10));
-        // A table for each newcomer would be 1,000 pages.
-        let pages = cluster.counters("n0").sync_pages_sent;
-        assert!(pages < 400, "{pages}");
-        assert_eq!(cluster.count_kind("down", Instant::default()), 0);
-    }
-}
-
-#[test]
-fn unreachable_referral_falls_back_to_seed() {
-    for seed in seeds(2) {
-        let mut cluster = Cluster::new(seed);
-        let members = labels(0..80);
-        start(&mut cluster, &members);
-        let others: Vec<&str> = members[1..].iter().map(String::as_str).collect();
-        cluster.start("late");
-        cluster.partition_oneway(&["late"], &others);
-        cluster.run_for(secs(1));
-        assert!(cluster.up_view("late").is_empty(), "it tries the referral first");
-        cluster.run_for(millis(3_500));
-        assert!(cluster.up_view("late").contains("n0"));
-    }
-}
-
-#[test]
 fn simultaneous_start_keeps_member_limit() {
     for seed in seeds(1) {
         let mut cluster = Cluster::new(seed);
@@ -139,7 +110,7 @@ fn reports_full(cluster: &Cluster, label: &str) -> bool {
 
 #[test]
 fn quick_restarts_are_cheap_and_never_down() {
-    for seed in seeds(1) {
+    for seed in seeds(2) {
         let mut cluster = Cluster::builder().nodes(300).seed(seed).acquainted();
         let observers = labels(200..300);
         restart(&mut cluster, &labels(1..100));
@@ -162,34 +133,6 @@ fn crashed_host_is_found_during_restarts() {
         restart(&mut cluster, &labels(80..246));
         for observer in labels(246..299) {
             assert!(!cluster.up_view(&observer).contains("n299"), "{observer}");
-        }
-    }
-}
-
-#[test]
-fn overloaded_nodes_wait_longer_for_busy_member() {
-    for seed in seeds(1) {
-        let mut cluster = Cluster::builder().nodes(100).seed(seed).acquainted();
-        // The nodes learn that kernels answer.
-        cluster.run_for(secs(15));
-        restart(&mut cluster, &labels(1..80));
-        cluster.freeze("n99");
-        let observers = labels(80..99);
-        for label in &observers {
-            cluster.freeze(label);
-        }
-        cluster.run_for(secs(5));
-        for label in &observers {
-            cluster.thaw(label);
-        }
-        cluster.run_for(secs(35));
-        assert!(!cluster.up_view("n0").contains("n99"), "n0 was not overloaded");
-        for label in &observers {
-            assert!(cluster.up_view(label).contains("n99"), "{label}");
-        }
-        cluster.run_for(secs(20));
-        for label in &observers {
-            assert!(!cluster.up_view(label).contains("n99"), "{label}");
         }
     }
 }

@@ -383,3 +383,17 @@ fn forgotten_sides_merge_through_seeds() {
         cluster.expect_complete_within(secs(90));
     }
 }
+
+#[test]
+fn partition_of_a_minute_is_whole_in_a_second() {
+    for seed in few_seeds(4, 20) {
+        let mut cluster = formed(6, seed);
+        // The members that have long been dead are dialled rarely, and must not slow the healing down.
+        cluster.crash("n5");
+        cluster.run_for(secs(1_800));
+        cluster.partition(&["n0", "n1"]);
+        cluster.run_for(secs(60));
+        cluster.heal();
+        cluster.expect_complete_within(secs(1));
+    }
+}

@@ -58,6 +58,24 @@ fn stale_datagrams_revive_nobody_after_merge() {
     }
 }
 
+#[test]
+fn stale_broadcast_revives_nobody() {
+    for seed in few_seeds(4, 20) {
+        let mut cluster = formed(seed);
+        let since = cluster.now();
+        cluster.isolate("n3");
+        cluster.run_for(secs(8));
+        // The broadcast that n3 is back waits in the socket of n0.
+        cluster.freeze("n0");
+        cluster.heal();
+        cluster.run_for(secs(3));
+        cluster.crash("n3");
+        cluster.run_for(secs(40));
+        cluster.thaw("n0");
+        assert_stays_down(&mut cluster, since);
+    }
+}
+
 /// Cuts off the last `away` nodes for 40 s. During four of them n0 receives nothing.
 fn partition_with_a_silence(nodes: usize, away: usize, seed: u64) -> Cluster {
     let mut cluster = Cluster::of(nodes, seed);

@@ -3,6 +3,7 @@
 mod attacks;
 mod clocks;
 mod dns;
+mod firewalls;
 mod fixtures;
 mod lifecycle;
 mod links;

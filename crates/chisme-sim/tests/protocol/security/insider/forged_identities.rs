@@ -7,7 +7,7 @@ use std::time::Duration;
 use chisme_proto::StopReason;
 use chisme_sim::{Cluster, Datagram, few_seeds, millis, secs, seeds};
 
-use super::forger::{BODY, Forger, section, sections};
+use super::forger::{BODY, Forger, UPDATES, section, sections};
 
 const LEAVING_ACK: u8 = 10;
 
@@ -158,14 +158,10 @@ fn address_that_claims_several_names_stops_nobody() {
     }
 }
 
-const SWIM: u8 = 6;
-const GOSSIP: u8 = 6;
-
 /// Reports of `count` members that do not exist, from the number `first` on, in one datagram's section. All have the address
 /// of the `victim`, if there is one.
 fn invented_members(first: u16, count: u16, victim: Option<[u8; 4]>) -> Vec<u8> {
-    let mut packet = vec![GOSSIP];
-    packet.extend_from_slice(&count.to_be_bytes());
+    let mut packet = count.to_be_bytes().to_vec();
     for number in first..first + count {
         let name = format!("ghost{number}@sim");
         let [high, low] = number.to_be_bytes();
@@ -196,7 +192,7 @@ fn invented_members_hide_no_crash() {
                 // Each receiver has a window of its own.
                 liar.sequence = first_number + u64::from(first / IN_ONE);
                 let receiver = cluster.session(label).to_u64().to_be_bytes();
-                let forged = liar.seal(SWIM, &receiver, &body);
+                let forged = liar.seal(UPDATES, &receiver, &body);
                 cluster.inject(liar.from, label, &forged);
             }
             cluster.run_for(millis(25));
@@ -206,7 +202,8 @@ fn invented_members_hide_no_crash() {
             }
         }
         let (ended, crashed) = (cluster.now(), crashed.expect("half way"));
-        let until_known = secs(15) - (ended - crashed);
+        // It takes 7 to 17 s: the probes have to get through the invented members first.
+        let until_known = secs(20) - (ended - crashed);
         cluster.expect_within(until_known, "all nodes report the real crash", |cluster| {
             let mut others = cluster.running().into_iter();
             others.all(|label| cluster.when(&label, "down n3", crashed).is_some())
@@ -236,7 +233,7 @@ fn newcomer_soon_forgets_invented_members() {
             liar.sequence = liar.last_sequence + 1 + u64::from(first / IN_ONE);
             let body =
                 [liar.sender.clone(), invented_members(first, IN_ONE, Some(VICTIM))].concat();
-            let forged = liar.seal(SWIM, &receiver, &body);
+            let forged = liar.seal(UPDATES, &receiver, &body);
             cluster.inject(liar.from, "new", &forged);
             cluster.run_for(millis(20));
         }

@@ -3,33 +3,50 @@
 use chisme_proto::MemberState;
 use chisme_sim::{Cluster, few_seeds, millis, secs};
 
-use super::forger::{BODY, Forger, cluster_with_forger, section};
+use super::forger::{BODY, Forger, SWIM, UPDATES, cluster_with_forger, section};
 
-const SWIM: u8 = 6;
-const GOSSIP: u8 = 6;
-const SUSPECT: u8 = 1;
-const DOWN: u8 = 2;
-const CRASHED: u8 = 3;
-
-/// Sends n0 a forged update that n4 is in `state`, in its present incarnation.
-fn report_n4(cluster: &mut Cluster, forger: &mut Forger, state: u8) {
-    let incarnation = u8::try_from(cluster.counters("n4").refutations).expect("few");
-    report_n4_incarnation(cluster, forger, incarnation, state);
+/// What the forger says of n4, and in which kind of datagram.
+#[derive(Clone, Copy, Debug)]
+enum Report {
+    /// In a foca packet, as members spread suspicions.
+    GossipedSuspicion,
+    NoResponse,
+    ProcessExited,
 }
 
-fn report_n4_incarnation(cluster: &mut Cluster, forger: &mut Forger, incarnation: u8, state: u8) {
+/// Sends n0 a forged report about n4 in its present incarnation.
+fn report_n4(cluster: &mut Cluster, forger: &mut Forger, report: Report) {
+    let incarnation = u8::try_from(cluster.counters("n4").refutations).expect("few");
+    report_n4_incarnation(cluster, forger, incarnation, report);
+}
+
+fn report_n4_incarnation(
+    cluster: &mut Cluster,
+    forger: &mut Forger,
+    incarnation: u8,
+    report: Report,
+) {
+    // A Down has a reason, the milliseconds of silence, and no other reporter.
+    let (kind, body) = match report {
+        Report::GossipedSuspicion => (SWIM, forger.gossip(cluster, "n0", &[("n4", incarnation)])),
+        Report::NoResponse => (UPDATES, update_about_n4(cluster, incarnation, &[2, 0, 200, 0])),
+        Report::ProcessExited => (UPDATES, update_about_n4(cluster, incarnation, &[2, 1, 5, 0])),
+    };
     let receiver = cluster.session("n0").to_u64().to_be_bytes();
-    let mut packet = vec![GOSSIP, 0, 1];
-    packet.extend_from_slice(&[6]);
-    packet.extend_from_slice(b"n4@sim");
-    // 10.0.0.5, port 4747, and no IPv6 address.
-    packet.extend_from_slice(&[1, 10, 0, 0, 5, 251, 139, 18, 0]);
-    packet.extend_from_slice(&cluster.session("n4").to_u64().to_be_bytes());
-    packet.push(incarnation);
-    packet.push(state);
-    let body = [forger.sender.clone(), section(BODY, &packet)].concat();
-    let forged = forger.seal(SWIM, &receiver, &body);
+    let forged = forger.seal(kind, &receiver, &[forger.sender.clone(), body].concat());
     cluster.inject(forger.from, "n0", &forged);
+}
+
+/// Returns the Body section of an Updates datagram with one update.
+fn update_about_n4(cluster: &Cluster, incarnation: u8, state: &[u8]) -> Vec<u8> {
+    let mut body = vec![0, 1, 6];
+    body.extend_from_slice(b"n4@sim");
+    // 10.0.0.5, port 4747, and no IPv6 address.
+    body.extend_from_slice(&[1, 10, 0, 0, 5, 251, 139, 18, 0]);
+    body.extend_from_slice(&cluster.session("n4").to_u64().to_be_bytes());
+    body.push(incarnation);
+    body.extend_from_slice(state);
+    section(BODY, &body)
 }
 
 fn state_of_n4(cluster: &Cluster) -> MemberState {
@@ -41,17 +58,30 @@ fn down_without_suspicion_is_verified_first() {
     for seed in few_seeds(2, 10) {
         let (mut cluster, mut forger, _) = cluster_with_forger(seed);
         let since = cluster.now();
-        report_n4(&mut cluster, &mut forger, DOWN);
+        report_n4(&mut cluster, &mut forger, Report::NoResponse);
         cluster.run_for(millis(3));
         assert_eq!(state_of_n4(&cluster), MemberState::Alive);
         cluster.run_for(secs(30));
         assert_eq!(cluster.count_kind("suspect", since), 0, "users hear nothing of it");
         assert_eq!(cluster.count_kind("down", since), 0);
-        // A Down after a suspicion is accepted, because the accuser has waited for a refutation.
-        report_n4(&mut cluster, &mut forger, SUSPECT);
-        report_n4(&mut cluster, &mut forger, DOWN);
+        report_n4(&mut cluster, &mut forger, Report::GossipedSuspicion);
+        report_n4(&mut cluster, &mut forger, Report::NoResponse);
         cluster.run_for(millis(0));
         assert_eq!(cluster.count_kind("down", since), 0, "n4 has refuted that incarnation");
+    }
+}
+
+#[test]
+fn gossiped_suspicion_is_taken_and_refuted() {
+    for seed in few_seeds(2, 10) {
+        let (mut cluster, mut forger, _) = cluster_with_forger(seed);
+        let since = cluster.now();
+        forger.be_current(&cluster);
+        report_n4(&mut cluster, &mut forger, Report::GossipedSuspicion);
+        cluster.run_for(secs(5));
+        assert!(cluster.when("n0", "suspect n4", since).is_some());
+        assert_eq!(state_of_n4(&cluster), MemberState::Alive);
+        assert_eq!(cluster.count("down n4", since), 0);
     }
 }
 
@@ -60,9 +90,9 @@ fn announced_down_is_verified_first() {
     for seed in few_seeds(2, 10) {
         let (mut cluster, mut forger, _) = cluster_with_forger(seed);
         let since = cluster.now();
-        report_n4_incarnation(&mut cluster, &mut forger, 9, SUSPECT);
+        report_n4_incarnation(&mut cluster, &mut forger, 9, Report::GossipedSuspicion);
         cluster.run_for(millis(101));
-        report_n4_incarnation(&mut cluster, &mut forger, 9, DOWN);
+        report_n4_incarnation(&mut cluster, &mut forger, 9, Report::NoResponse);
         cluster.run_for(secs(30));
         assert_eq!(cluster.count_kind("down", since), 0, "n4 answers n0");
     }
@@ -80,10 +110,13 @@ fn sync_corrects_a_single_false_down() {
         let address = cluster.address("mad");
         let own = cluster.recorded().iter().rev().find(|sent| sent.from == address);
         let mut forger = Forger::after(own.expect("mad has sent datagrams"), seed);
-        // Only a crash is believed at once.
-        report_n4(&mut cluster, &mut forger, CRASHED);
-        cluster.run_for(millis(3));
+        // While n0 is isolated, it confirms the report, and nobody hears of that.
+        cluster.isolate("n0");
+        report_n4(&mut cluster, &mut forger, Report::ProcessExited);
+        // It waits a probe timeout for a refusal.
+        cluster.run_for(millis(600));
         assert_eq!(state_of_n4(&cluster), MemberState::Down);
+        cluster.heal();
         // Without sync, n0 would probe n4 or receive an update about it only every 21 s on average.
         cluster.expect_complete_within(secs(6));
     }
@@ -94,53 +127,10 @@ fn unresponsive_accused_member_becomes_down() {
     for seed in few_seeds(2, 10) {
         let (mut cluster, mut forger, _) = cluster_with_forger(seed);
         cluster.isolate("n4");
-        let since = cluster.now();
-        report_n4(&mut cluster, &mut forger, DOWN);
-        cluster.run_for(millis(2_600));
+        report_n4(&mut cluster, &mut forger, Report::NoResponse);
+        cluster.run_for(millis(50));
+        assert_eq!(state_of_n4(&cluster), MemberState::Alive, "it has three answer times");
+        cluster.run_for(millis(450));
         assert_eq!(state_of_n4(&cluster), MemberState::Down);
-        assert!(cluster.when("n0", "suspect n4", since).is_some());
-    }
-}
-
-#[test]
-fn suspicions_from_a_suspect_are_ignored() {
-    for seed in few_seeds(2, 10) {
-        let (mut cluster, mut forger, _) = cluster_with_forger(seed);
-        cluster.crash("mad");
-        let since = cluster.now();
-        cluster.expect_within(secs(20), "n0 suspects mad", |c| {
-            c.when("n0", "suspect mad", since).is_some()
-        });
-        let withheld = cluster.counters("n0").updates_withheld;
-        report_n4(&mut cluster, &mut forger, SUSPECT);
-        cluster.run_for(millis(3));
-        assert_eq!(cluster.counters("n0").updates_withheld, withheld + 1);
-        assert_eq!(state_of_n4(&cluster), MemberState::Alive);
-    }
-}
-
-#[test]
-fn suspicions_right_after_silence_are_ignored() {
-    for seed in few_seeds(2, 10) {
-        let (mut cluster, mut forger, _) = cluster_with_forger(seed);
-        let is_suspected = |cluster: &mut Cluster, forger: &mut Forger| {
-            let since = cluster.now();
-            forger.be_current(cluster);
-            // n4 may have refuted suspicions about its first incarnations.
-            report_n4_incarnation(cluster, forger, 9, SUSPECT);
-            cluster.run_for(millis(3));
-            cluster.when("n0", "suspect n4", since).is_some()
-        };
-        // The isolation is too short for a Down.
-        cluster.isolate("n0");
-        cluster.run_for(millis(2_600));
-        cluster.heal();
-        assert!(!is_suspected(&mut cluster, &mut forger), "the first datagram after the silence");
-        cluster.run_for(millis(500));
-        assert!(!is_suspected(&mut cluster, &mut forger), "half a second later");
-        cluster.run_for(secs(1));
-        assert!(is_suspected(&mut cluster, &mut forger), "it hears others again for long enough");
-        cluster.run_for(secs(20));
-        assert!(cluster.is_complete());
     }
 }

@@ -9,7 +9,7 @@ use hmac::{Hmac, KeyInit, Mac};
 use rand::rngs::ChaCha8Rng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
-use sha2::Sha256;
+use sha2::{Digest as _, Sha256};
 
 const HEADER_LEN: usize = 30;
 const TAG_LEN: usize = 16;
@@ -17,6 +17,15 @@ const SENDER_SECTION: u8 = 1;
 pub(crate) const BODY: u8 = 2;
 pub(crate) const DIGEST: u8 = 3;
 const LONGEST: usize = 1_232;
+
+pub(crate) const SWIM: u8 = 6;
+pub(crate) const PROBE: u8 = 16;
+pub(crate) const PROBE_ACK: u8 = 17;
+pub(crate) const RELAY: u8 = 18;
+pub(crate) const UPDATES: u8 = 19;
+
+/// The first byte of foca's Gossip packet.
+const GOSSIP: u8 = 6;
 
 /// Forges datagrams of one member, with the key of the cluster.
 pub(crate) struct Forger {
@@ -61,6 +70,25 @@ impl Forger {
         *self.sender.last_mut().expect("the incarnation is its last field") = incarnation;
     }
 
+    /// Returns the Body section of a foca Gossip from `mad` to `receiver`, with a suspicion of each member in its incarnation.
+    pub(crate) fn gossip(
+        &self,
+        cluster: &Cluster,
+        receiver: &str,
+        suspects: &[(&str, u8)],
+    ) -> Vec<u8> {
+        let mut packet = vec![GOSSIP];
+        packet.extend(short_id(self.session, "mad"));
+        packet.push(*self.sender.last().expect("the incarnation is its last field"));
+        packet.extend(short_id(cluster.session(receiver).to_u64(), receiver));
+        packet.extend(u16::try_from(suspects.len()).expect("few").to_be_bytes());
+        for (label, incarnation) in suspects {
+            packet.extend(short_id(cluster.session(label).to_u64(), label));
+            packet.extend([*incarnation, 1]);
+        }
+        section(BODY, &packet)
+    }
+
     /// Returns a mutated copy of `model` for the same receiver.
     pub(crate) fn forge(&mut self, model: &Datagram) -> Vec<u8> {
         let mut body = self.sender.clone();
@@ -86,8 +114,11 @@ impl Forger {
             body.truncate(self.rng.random_range(0..=body.len()));
         }
         body.truncate(LONGEST - HEADER_LEN - TAG_LEN);
-        let kind =
-            if self.rng.random_bool(0.9) { model.bytes[1] } else { self.rng.random_range(0..16) };
+        let kind = if self.rng.random_bool(0.9) {
+            model.bytes[1]
+        } else {
+            self.rng.random_range(0..=UPDATES)
+        };
         self.seal(kind, &model.bytes[14..22], &body)
     }
 
@@ -103,6 +134,12 @@ impl Forger {
         datagram.extend_from_slice(&tag[..TAG_LEN]);
         datagram
     }
+}
+
+/// Returns the first 4 bytes of the name hash, followed by the XOR of the two halves of the session.
+fn short_id(session: u64, label: &str) -> Vec<u8> {
+    let folded = (session ^ session >> 32).to_be_bytes();
+    [&Sha256::digest(format!("{label}@sim"))[..4], &folded[4..]].concat()
 }
 
 /// Returns the sections of a datagram, including their headers.

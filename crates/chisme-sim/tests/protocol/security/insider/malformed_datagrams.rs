@@ -5,7 +5,7 @@ use chisme_proto::Rejection;
 use chisme_sim::{Cluster, Datagram, few_seeds, millis, secs};
 use rand::seq::IndexedRandom;
 
-use super::forger::{BODY, cluster_with_forger, section};
+use super::forger::{BODY, PROBE, PROBE_ACK, RELAY, SWIM, UPDATES, cluster_with_forger, section};
 
 #[test]
 fn valid_forged_datagram_is_accepted() {
@@ -32,19 +32,21 @@ fn valid_forged_datagram_is_accepted() {
 fn malformed_datagram_is_counted_once() {
     let (mut cluster, mut forger, recorded) = cluster_with_forger(1);
     let target = cluster.address("n0");
-    let model = recorded.iter().rev().find(|d| d.to == target && d.bytes[1] == 6).expect("one");
+    let model = recorded.iter().rev().find(|d| d.to == target && d.bytes[1] == SWIM).expect("one");
     let mut body = forger.sender.clone();
     body.extend_from_slice(&[BODY, 0, 1, 255]);
-    let forged = forger.seal(6, &model.bytes[14..22], &body);
     let counted = |cluster: &Cluster| {
         let c = cluster.counters("n0");
         let rejected = c.rejections().map(|(_, n)| n).sum::<u64>();
         (c.rejected(Rejection::Malformed), c.datagrams_received - c.datagrams_accepted - rejected)
     };
-    let (malformed, uncounted) = counted(&cluster);
-    cluster.inject(forger.from, "n0", &forged);
-    cluster.run_for(millis(3));
-    assert_eq!(counted(&cluster), (malformed + 1, uncounted));
+    for kind in [SWIM, PROBE, PROBE_ACK, RELAY, UPDATES] {
+        let (malformed, uncounted) = counted(&cluster);
+        let forged = forger.seal(kind, &model.bytes[14..22], &body);
+        cluster.inject(forger.from, "n0", &forged);
+        cluster.run_for(millis(3));
+        assert_eq!(counted(&cluster), (malformed + 1, uncounted), "kind {kind}");
+    }
 }
 
 #[test]

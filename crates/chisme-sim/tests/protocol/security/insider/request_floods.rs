@@ -3,7 +3,7 @@
 use chisme_sim::{Cluster, millis, secs};
 use sha2::{Digest as _, Sha256};
 
-use super::forger::{BODY, DIGEST, Forger, cluster_with_forger, section, sections};
+use super::forger::{BODY, DIGEST, Forger, SWIM, cluster_with_forger, section, sections};
 
 /// Returns the number of Record datagrams from `n0` to the forger since index `from`.
 fn records_drawn(cluster: &Cluster, from: usize, forger: &Forger) -> usize {
@@ -11,8 +11,6 @@ fn records_drawn(cluster: &Cluster, from: usize, forger: &Forger) -> usize {
     let drawn = cluster.recorded()[from..].iter();
     drawn.filter(|d| d.from == of_n0 && d.to == forger.from && d.bytes[1] == RECORD).count()
 }
-
-const SWIM: u8 = 6;
 
 const SYNC: u8 = 0x40;
 
@@ -84,7 +82,7 @@ fn fruitless_syncs_become_rare() {
         let before = cluster.counters("n0").sync_comparisons;
         // A peer sends a different digest eight times in two seconds.
         for _ in 0..8 {
-            let gossip = [section(BODY, &[6]), section(DIGEST, &[7])].concat();
+            let gossip = [forger.gossip(&cluster, "n0", &[]), section(DIGEST, &[7])].concat();
             let forged = forger.seal(SWIM, &receiver, &[forger.sender.clone(), gossip].concat());
             cluster.inject(forger.from, "n0", &forged);
             cluster.run_for(millis(260));

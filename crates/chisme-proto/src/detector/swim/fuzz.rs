@@ -1,0 +1,96 @@
+//! Property tests of foca's packets: no input panics, and foca reads every packet that [`Contents`] accepts.
+
+use foca::Member;
+use proptest::collection::vec;
+use proptest::prelude::{Strategy, any, proptest};
+
+use super::Contents;
+use super::instance::{Gossip, Instance};
+use crate::Detector;
+use crate::types::{LAST_INCARNATION, ShortId};
+use crate::wire::tests::fuzz::mutation;
+use crate::wire::{MAX_SWIM_PACKET, encode};
+
+const AUTHOR: [u8; 8] = [1; 8];
+const RECEIVER: [u8; 8] = [2; 8];
+const GOSSIP: u8 = 6;
+
+/// The byte that a short id repeats, an incarnation, and 1 for a suspect.
+type WireStatus = (u8, u16, u8);
+
+/// Writes a packet from [`AUTHOR`] to [`RECEIVER`], as PROTOCOL.md describes it.
+fn packet(message: u8, incarnation: u16, statuses: &[WireStatus]) -> Vec<u8> {
+    let mut bytes = vec![message];
+    if (2..GOSSIP).contains(&message) {
+        bytes.extend([3; 8]);
+    }
+    if message < GOSSIP {
+        bytes.push(9);
+    }
+    bytes.extend(AUTHOR);
+    encode(&incarnation, &mut bytes);
+    bytes.extend(RECEIVER);
+    bytes.extend(u16::try_from(statuses.len()).expect("few").to_be_bytes());
+    for (id, incarnation, state) in statuses {
+        bytes.extend([*id; 8]);
+        encode(incarnation, &mut bytes);
+        bytes.push(*state);
+    }
+    bytes
+}
+
+fn a_packet() -> impl Strategy<Value = Vec<u8>> {
+    let status = (1..5_u8, 0..=LAST_INCARNATION, 0..2_u8);
+    (0..=GOSSIP, 0..=LAST_INCARNATION, vec(status, 0..5))
+        .prop_map(|(message, incarnation, statuses)| packet(message, incarnation, &statuses))
+}
+
+/// Hands foca a packet, unless the node would drop it.
+fn read_if_accepted(packet: &[u8]) {
+    let receiver = ShortId::from_bytes(RECEIVER);
+    let Ok(contents) = Contents::read(packet) else { return };
+    if contents.author == receiver {
+        return;
+    }
+    let mut instance = Instance::new(receiver, &Detector::default(), [7; 32]);
+    _ = instance.apply(Member::alive(contents.author), Gossip::No);
+    let effects = instance.handle_data(packet);
+    assert!(!effects.has_failed);
+    for (_, reply) in &effects.packets {
+        assert!(Contents::read(reply).is_ok(), "{reply:?}");
+    }
+}
+
+proptest! {
+    #[test]
+    fn valid_packets_are_read(packet in a_packet()) {
+        assert_eq!(Contents::read(&packet).expect("well formed").author.to_bytes(), AUTHOR);
+        assert!(Contents::read(&packet[..packet.len() - 1]).is_err(), "one byte is missing");
+        assert!(Contents::read(&[&packet[..], &[0]].concat()).is_err(), "one byte too many");
+    }
+
+    #[test]
+    fn damaged_packets_do_not_panic(mut packet in a_packet(), mutations in vec(mutation(), 0..4)) {
+        mutations.into_iter().for_each(|mutation| mutation.apply(&mut packet));
+        read_if_accepted(&packet);
+    }
+
+    #[test]
+    fn random_bytes_do_not_panic(bytes in vec(any::<u8>(), 0..2 * MAX_SWIM_PACKET)) {
+        read_if_accepted(&bytes);
+    }
+}
+
+#[test]
+fn packet_beyond_the_protocol_is_malformed() {
+    assert!(Contents::read(&packet(GOSSIP, 0, &[(3, 0, 1); 34])).is_ok(), "360 bytes");
+    for (problem, packet) in [
+        ("an unknown message", packet(GOSSIP + 1, 0, &[])),
+        ("a Down", packet(GOSSIP, 0, &[(3, 0, 2)])),
+        ("the incarnation of the author", packet(GOSSIP, LAST_INCARNATION + 1, &[])),
+        ("the incarnation of a member", packet(GOSSIP, 0, &[(3, LAST_INCARNATION + 1, 0)])),
+        ("too long", packet(GOSSIP, 0, &[(3, 0, 1); 35])),
+    ] {
+        assert!(Contents::read(&packet).is_err(), "{problem}");
+    }
+}

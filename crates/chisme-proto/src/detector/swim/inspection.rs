@@ -1,0 +1,42 @@
+//! Lets the tests of the node see what crosses the boundary to foca, and what foca believes.
+
+use foca::State;
+
+use super::Swim;
+use crate::MemberState;
+use crate::types::{ShortId, Status};
+
+pub(crate) use super::instance::Crossing;
+
+pub(crate) type FocaTimer = super::instance::FocaTimer;
+
+impl Swim {
+    /// Takes what has crossed the boundary to foca since the last call.
+    pub(crate) fn take_crossings(&mut self) -> Vec<Crossing> {
+        std::mem::take(&mut self.foca.crossings)
+    }
+
+    /// Returns the members that foca holds alive or suspect.
+    pub(crate) fn members(&self) -> Vec<(ShortId, Status)> {
+        let mut members = Vec::new();
+        for member in self.foca.members() {
+            let state = match member.state() {
+                State::Alive => MemberState::Alive,
+                State::Suspect => MemberState::Suspect,
+                State::Down => MemberState::Down,
+            };
+            members.push((*member.id(), Status::new(state, member.incarnation())));
+        }
+        members
+    }
+
+    pub(crate) const fn group_bits(&self) -> u32 {
+        self.group_bits
+    }
+
+    /// Keeps the crossings that no test has taken yet, when a new foca replaces this one.
+    pub(super) fn pass_crossings_to(&mut self, mut new: Self) -> Self {
+        new.foca.crossings.splice(..0, self.take_crossings());
+        new
+    }
+}

@@ -1,0 +1,194 @@
+//! One instance of foca. Every call into foca is in this file, so that a test can record them all.
+
+use std::num::{NonZeroU8, NonZeroUsize};
+use std::time::Duration;
+
+use foca::{Foca, Member, NoCustomBroadcast, Notification};
+use rand::SeedableRng;
+use rand::rngs::ChaCha8Rng;
+
+use super::codec::Codec;
+use crate::Detector;
+use crate::types::ShortId;
+use crate::wire::MAX_SWIM_PACKET;
+
+/// How many packets carry each suspicion or refutation.
+const MAX_TRANSMISSIONS: NonZeroU8 = NonZeroU8::new(8).expect("not zero");
+
+pub(super) type FocaTimer = foca::Timer<ShortId>;
+
+impl foca::Identity for ShortId {
+    /// Each process is a member of its own. The member table decides which process holds a name.
+    type Addr = Self;
+
+    /// foca renews an identity that is declared down, and no packet has a Down.
+    fn renew(&self) -> Option<Self> {
+        None
+    }
+
+    fn addr(&self) -> Self {
+        *self
+    }
+
+    /// Never called: no two identities have the same address.
+    fn win_addr_conflict(&self, _: &Self) -> bool {
+        false
+    }
+}
+
+/// Whether foca gossips a status that it is given.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Gossip {
+    Yes,
+    No,
+}
+
+/// What foca has asked for in one call.
+#[derive(Debug, Default)]
+#[must_use]
+pub(super) struct Effects {
+    pub(super) packets: Vec<(ShortId, Box<[u8]>)>,
+    pub(super) timers: Vec<(FocaTimer, Duration)>,
+    /// The members that are new to foca.
+    pub(super) joined: Vec<ShortId>,
+    /// Whether foca has reported an error that is a defect of this crate.
+    pub(super) has_failed: bool,
+}
+
+/// Something that has crossed the boundary to foca.
+#[cfg(test)]
+#[derive(Clone, Debug)]
+pub(crate) enum Crossing {
+    /// A new foca has started. It knows nothing of the timers of the last one.
+    Started,
+    Wrote(Box<[u8]>),
+    Read(Box<[u8]>),
+    RequestedTimer(FocaTimer),
+    DeliveredTimer(FocaTimer),
+}
+
+pub(super) struct Instance {
+    foca: Foca<ShortId, Codec, ChaCha8Rng, NoCustomBroadcast>,
+    #[cfg(test)]
+    pub(super) crossings: Vec<Crossing>,
+}
+
+impl Instance {
+    pub(super) fn new(id: ShortId, settings: &Detector, seed: [u8; 32]) -> Self {
+        Self {
+            foca: Foca::new(id, config(settings), ChaCha8Rng::from_seed(seed), Codec),
+            #[cfg(test)]
+            crossings: vec![Crossing::Started],
+        }
+    }
+
+    pub(super) fn apply(&mut self, member: Member<ShortId>, gossip: Gossip) -> Effects {
+        let mut effects = Effects::default();
+        let result =
+            self.foca.apply_many([member].into_iter(), gossip == Gossip::Yes, &mut effects);
+        self.finish(result, effects)
+    }
+
+    pub(super) fn handle_data(&mut self, packet: &[u8]) -> Effects {
+        #[cfg(test)]
+        self.crossings.push(Crossing::Read(packet.into()));
+        let mut effects = Effects::default();
+        let result = self.foca.handle_data(packet, &mut effects);
+        self.finish(result, effects)
+    }
+
+    pub(super) fn handle_timer(&mut self, timer: FocaTimer) -> Effects {
+        #[cfg(test)]
+        self.crossings.push(Crossing::DeliveredTimer(timer.clone()));
+        let mut effects = Effects::default();
+        let result = self.foca.handle_timer(timer, &mut effects);
+        self.finish(result, effects)
+    }
+
+    pub(super) fn gossip(&mut self) -> Effects {
+        let mut effects = Effects::default();
+        let result = self.foca.gossip(&mut effects);
+        self.finish(result, effects)
+    }
+
+    /// Returns the members that are alive or suspect.
+    pub(super) fn members(&self) -> impl Iterator<Item = &Member<ShortId>> {
+        self.foca.iter_members()
+    }
+
+    pub(super) const fn member_count(&self) -> usize {
+        self.foca.num_members()
+    }
+
+    /// Returns the number of statuses that wait to be gossiped.
+    pub(super) fn backlog(&self) -> usize {
+        self.foca.updates_backlog()
+    }
+
+    #[cfg_attr(
+        not(test),
+        expect(
+            clippy::needless_pass_by_ref_mut,
+            clippy::unused_self,
+            reason = "tests record here"
+        )
+    )]
+    fn finish(&mut self, result: Result<(), foca::Error>, mut effects: Effects) -> Effects {
+        #[cfg(test)]
+        self.record(&effects);
+        match result {
+            // A faulty member may ask this node to relay a Ping to itself.
+            Ok(()) | Err(foca::Error::IndirectForOurselves) => {}
+            Err(error) => {
+                effects.has_failed = true;
+                tracing::debug!(%error, "foca");
+            }
+        }
+        effects
+    }
+
+    #[cfg(test)]
+    fn record(&mut self, effects: &Effects) {
+        for (_, packet) in &effects.packets {
+            self.crossings.push(Crossing::Wrote(packet.clone()));
+        }
+        for (timer, _) in &effects.timers {
+            self.crossings.push(Crossing::RequestedTimer(timer.clone()));
+        }
+    }
+}
+
+impl foca::Runtime<ShortId> for Effects {
+    fn notify(&mut self, notification: Notification<'_, ShortId>) {
+        if let Notification::MemberUp(id) = notification {
+            self.joined.push(*id);
+        }
+    }
+
+    fn send_to(&mut self, to: ShortId, packet: &[u8]) {
+        self.packets.push((to, packet.into()));
+    }
+
+    fn submit_after(&mut self, timer: FocaTimer, after: Duration) {
+        self.timers.push((timer, after));
+    }
+}
+
+fn config(settings: &Detector) -> foca::Config {
+    let relays = NonZeroUsize::new(settings.indirect_probes.into());
+    foca::Config {
+        probe_period: settings.probe_period,
+        probe_rtt: settings.probe_timeout,
+        num_indirect_probes: relays.unwrap_or(NonZeroUsize::MIN),
+        max_transmissions: MAX_TRANSMISSIONS,
+        suspect_to_down_after: settings.suspicion_timeout,
+        // A member may return at any moment, so `Swim` holds this timer back.
+        remove_down_after: Some(Duration::ZERO),
+        max_packet_size: NonZeroUsize::new(MAX_SWIM_PACKET).unwrap_or(NonZeroUsize::MIN),
+        notify_down_members: false,
+        periodic_announce: None,
+        periodic_announce_to_down_members: None,
+        // It would wake an idle node. `Swim` calls `gossip` while statuses wait.
+        periodic_gossip: None,
+    }
+}

@@ -1,0 +1,103 @@
+//! Retransmits foca's Ping, also through relays, until the Ack comes. foca itself sends each Ping once.
+//!
+//! Without the copies, `steady-loss` has 10,000 false suspicions in a run at 30 % loss, instead of fewer than 100. Without the
+//! relays, `bridge` has four times as many.
+
+use super::retransmission::Retransmission;
+use super::state::{Evidence, State};
+use super::{Answer, Route, Verifier};
+use crate::context::{Context, Ping, Transmission};
+use crate::types::Id;
+use crate::wire::DetectorMessage;
+
+/// A Ping of foca that has no answer yet.
+#[derive(Debug)]
+pub(super) struct OpenPing {
+    to: Id,
+    number: u8,
+    message: DetectorMessage,
+    pub(super) copies: Retransmission,
+}
+
+impl Verifier {
+    pub(crate) const fn has_open_ping(&self) -> bool {
+        self.ping.is_some()
+    }
+
+    /// foca has begun a probe, or none.
+    pub(crate) fn start_ping(&mut self, ping: Option<Ping>, cx: &mut Context<'_>) {
+        self.ping = ping.map(|Ping { to, number, packet }| OpenPing {
+            to,
+            number,
+            message: DetectorMessage::Swim(packet),
+            copies: Retransmission::new(cx),
+        });
+        self.retransmit_ping(cx);
+        self.set_timer(cx);
+    }
+
+    /// foca has no answer to its Ping, and the member is suspect. Its verification continues the copies of the Ping.
+    pub(crate) fn ping_failed(&mut self, id: Id, cx: &mut Context<'_>) {
+        if let Some(ping) = self.ping.take_if(|ping| ping.to == id)
+            && let Some(mut verification) = self.remove(id.index)
+        {
+            if matches!(verification.state, State::Waiting | State::Probing) {
+                verification.started = verification.started.min(ping.copies.first_sent);
+                verification.probes = ping.copies;
+            }
+            self.insert(verification);
+        }
+        self.handle(id, Evidence::PingFailed, cx);
+    }
+
+    /// foca has read an Ack. Returns none if the Ack does not answer the open Ping.
+    pub(crate) fn handle_ping_ack(
+        &mut self,
+        id: Id,
+        number: u8,
+        route: Route,
+        cx: &mut Context<'_>,
+    ) -> Option<Answer> {
+        let mut ping = self.ping.take_if(|ping| ping.to == id && ping.number == number)?;
+        self.set_timer(cx);
+        let answer = self.note_answer(&mut ping.copies, route, cx);
+        self.measure_round_trip(id, &ping.copies, answer);
+        Some(answer)
+    }
+
+    /// foca has read an Ack that came after its probe had failed. Returns none if this node does not suspect the member.
+    pub(crate) fn handle_late_ping_ack(
+        &mut self,
+        id: Id,
+        route: Route,
+        cx: &Context<'_>,
+    ) -> Option<Answer> {
+        if !self.verifications.get(&id.index)?.state.is_suspicion() {
+            return None;
+        }
+        let mut verification = self.remove(id.index)?;
+        let answer = self.note_answer(&mut verification.probes, route, cx);
+        self.insert(verification);
+        Some(answer)
+    }
+
+    /// Sends the next copy of the open Ping, if it is due.
+    pub(super) fn retransmit_ping(&mut self, cx: &mut Context<'_>) {
+        let Some(OpenPing { to, message, copies, .. }) = &mut self.ping else { return };
+        if copies.due > cx.run_time() {
+            return;
+        }
+        let Some(target) = cx.members.exactly(to).filter(|target| target.is_up()) else {
+            self.ping = None;
+            return;
+        };
+        let transmission =
+            if copies.sent == 0 { Transmission::Periodic } else { Transmission::Plain };
+        copies.send(*to, message, transmission, cx);
+        if copies.is_overdue(cx) {
+            let count = cx.config.detector.indirect_probes.into();
+            copies.send_through_relays(target, message, count, self.last_relay, cx);
+        }
+        copies.due = cx.run_time() + self.round_trips.wait_after(copies.sent);
+    }
+}

@@ -1,0 +1,148 @@
+//! How the verifier probes a member in each state: how often, and when also through relays.
+
+use std::time::Duration;
+
+use super::Verifier;
+use super::state::{Host, State, Verification};
+use crate::DownReason;
+use crate::context::{Context, Transmission};
+use crate::membership::Entry;
+use crate::wire::{DetectorMessage, Probe};
+
+/// A kernel may close a lifeline a moment before it refuses datagrams. So the first probes follow each other closely.
+const QUICK_PROBE_INTERVAL: Duration = Duration::from_millis(5);
+const QUICK_PROBES: u32 = 3;
+
+/// How many probes confirm a report in each answer time.
+const CONFIRMING_PROBES: u32 = 3;
+
+/// Every fourth probe of a suspect also goes through relays.
+const PROBES_PER_RELAYED_PROBE: u32 = 4;
+
+/// How many relays are asked just before a suspicion ends, because a single one may reach the member. Without them, `one-link` has
+/// 1,700 Downs in each run. The number shrinks if this node probes many members.
+const LAST_CALL_RELAYS: usize = 32;
+
+/// A waiting node probes once in each suspicion timeout, and more rarely for each so many members, because a slow process could
+/// not answer them all. Without that, `slow-thousand` has 9,500 Downs.
+const WAITING_MEMBERS_PER_TIMEOUT: usize = 64;
+const MAX_WAITING_TIMEOUTS: usize = 4;
+
+impl Verifier {
+    /// Sends the next probe of a verification.
+    pub(super) fn send_probe(
+        &mut self,
+        verification: &mut Verification,
+        target: &Entry,
+        cx: &mut Context<'_>,
+    ) {
+        let transmission = transmission(verification, target);
+        let token = verification.probes.token;
+        let message = DetectorMessage::Probe(Probe { token, to_exceed: verification.to_exceed });
+        verification.probes.send(verification.id, &message, transmission, cx);
+        if uses_relays(verification, cx) {
+            let count = self.relay_count(verification, cx);
+            verification.probes.send_through_relays(target, &message, count, self.last_relay, cx);
+        }
+        if may_be_frozen(verification) {
+            self.host_probes.probe(target, token, cx);
+        }
+    }
+
+    /// Returns the time until the next probe.
+    pub(super) fn probe_interval(&self, verification: &Verification, cx: &Context<'_>) -> Duration {
+        let settings = &cx.config.detector;
+        let sent = verification.probes.sent;
+        match &verification.state {
+            State::Idle | State::Waiting => {
+                let timeouts = 1 + cx.members.up() / WAITING_MEMBERS_PER_TIMEOUT;
+                let timeouts = u32::try_from(timeouts.min(MAX_WAITING_TIMEOUTS)).unwrap_or(1);
+                settings.suspicion_timeout * timeouts
+            }
+            State::Disconnected(_) if sent <= QUICK_PROBES => QUICK_PROBE_INTERVAL,
+            State::Probing | State::Disconnected(_) | State::Contested => {
+                self.round_trips.wait_after(sent)
+            }
+            State::Refused(_) => self.answer_time(&verification.id, cx).min(settings.ask_period),
+            // The probes wait in the socket of a frozen process.
+            State::Frozen if !self.is_last_call(verification, cx) => settings.probe_timeout,
+            State::Suspecting(_) | State::Frozen => settings.ask_period * self.load(),
+            State::Confirming(cause) if cause.reason == DownReason::ProcessExited => {
+                self.round_trips.wait_after(sent)
+            }
+            State::Confirming(_) => {
+                self.answer_time(&verification.id, cx) * self.load() / CONFIRMING_PROBES
+            }
+            State::Returning => {
+                self.round_trips.timeout().saturating_mul(2_u32.saturating_pow(sent))
+            }
+        }
+    }
+
+    fn relay_count(&self, verification: &Verification, cx: &Context<'_>) -> usize {
+        let usual = usize::from(cx.config.detector.indirect_probes);
+        if self.is_last_call(verification, cx) {
+            return usual.max(LAST_CALL_RELAYS / (1 + self.active / 4));
+        }
+        usual
+    }
+
+    /// Returns whether the member is about to be declared down for want of an answer.
+    fn is_last_call(&self, verification: &Verification, cx: &Context<'_>) -> bool {
+        match verification.state {
+            State::Suspecting(_) | State::Frozen => {}
+            // After a real exit, the other lifeline holders answer the first round of relays with requests of their own.
+            State::Refused(_) => return verification.since < cx.run_time(),
+            _ => return false,
+        }
+        let soon = cx.run_time() + cx.config.detector.probe_timeout;
+        self.deadline(verification, cx).is_some_and(|deadline| deadline <= soon)
+    }
+}
+
+/// Returns whether an answer of the host would change the state.
+fn may_be_frozen(verification: &Verification) -> bool {
+    match &verification.state {
+        State::Suspecting(host) => *host == Host::Silent,
+        // A member that is alive mostly answers the first probe.
+        State::Confirming(cause) => {
+            cause.reason == DownReason::NoResponse && verification.probes.sent > 1
+        }
+        _ => false,
+    }
+}
+
+/// Returns how the next probe is sent. A watched one takes a socket of its own, so only those are watched whose refusal counts.
+fn transmission(verification: &Verification, target: &Entry) -> Transmission {
+    match &verification.state {
+        State::Probing if verification.probes.sent == 0 && verification.to_exceed.is_none() => {
+            Transmission::Periodic
+        }
+        State::Probing | State::Disconnected(_) | State::Suspecting(_) | State::Frozen => {
+            verification.probes.watched(target)
+        }
+        State::Confirming(cause) if cause.reason == DownReason::ProcessExited => {
+            verification.probes.watched(target)
+        }
+        State::Idle
+        | State::Waiting
+        | State::Refused(_)
+        | State::Confirming(_)
+        | State::Contested
+        | State::Returning => Transmission::Plain,
+    }
+}
+
+/// Returns whether the probe that was sent last also goes through relays.
+fn uses_relays(verification: &Verification, cx: &Context<'_>) -> bool {
+    let probes = &verification.probes;
+    match verification.state {
+        State::Idle | State::Waiting | State::Confirming(_) => false,
+        State::Probing | State::Disconnected(_) | State::Contested => probes.is_overdue(cx),
+        State::Refused(_) => true,
+        State::Suspecting(_) | State::Frozen => {
+            probes.sent.is_multiple_of(PROBES_PER_RELAYED_PROBE)
+        }
+        State::Returning => probes.sent % PROBES_PER_RELAYED_PROBE == 2,
+    }
+}

@@ -1,0 +1,169 @@
+//! Checks that foca gets only what its documentation intends. Every test of the harness fails if:
+//!
+//! - foca reads a packet that no foca wrote, or that did not arrive just now;
+//! - a node sends a Swim body that no foca wrote, directly or through a relay;
+//! - foca gets a timer that it did not request, or gets it twice;
+//! - foca reports an error;
+//! - after an input, foca's members differ from the members of the group that are up in the member table.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+
+use crate::detector::swim::inspection::{Crossing, FocaTimer};
+use crate::wire::tests::golden::{hex, ring};
+use crate::wire::{self, Body, DetectorMessage, Kind, Relay, envelope};
+use crate::{Node, SwimMessage};
+
+#[derive(Default)]
+pub(super) struct Boundary {
+    /// The packets that any foca has written.
+    written: BTreeSet<Box<[u8]>>,
+    /// For each node, the timers that its foca waits for, each with the millisecond of the request.
+    pending: BTreeMap<SocketAddr, Vec<(FocaTimer, u64)>>,
+    pub(super) exercised: Exercised,
+}
+
+/// What has crossed the boundary so far.
+#[derive(Debug, Default)]
+pub(super) struct Exercised {
+    pub(super) instances: usize,
+    pub(super) messages_read: BTreeSet<SwimMessage>,
+    pub(super) timers_delivered: BTreeSet<&'static str>,
+    /// How many packets foca has read that came in a Relay datagram.
+    pub(super) relayed_packets: usize,
+}
+
+impl Boundary {
+    /// Checks a node after an input. `datagram` has the bytes of the input, if it was a datagram.
+    pub(super) fn check_input(
+        &mut self,
+        addr: SocketAddr,
+        node: &mut Node,
+        datagram: Option<&[u8]>,
+        now: u64,
+    ) {
+        let pending = self.pending.entry(addr).or_default();
+        for crossing in node.components.swim.take_crossings() {
+            match crossing {
+                Crossing::Started => {
+                    pending.clear();
+                    self.exercised.instances += 1;
+                }
+                Crossing::Wrote(packet) => _ = self.written.insert(packet),
+                Crossing::Read(packet) => {
+                    assert!(
+                        self.written.contains(&packet),
+                        "{addr} at {now} ms: no foca wrote {}",
+                        hex(&packet)
+                    );
+                    let arrived = datagram.and_then(foca_packet);
+                    assert!(
+                        arrived.as_ref() == Some(&packet),
+                        "{addr} at {now} ms: {} did not arrive",
+                        hex(&packet)
+                    );
+                    self.exercised.messages_read.extend(SwimMessage::from_u8(packet[0]));
+                    let is_relayed = datagram.is_some_and(|bytes| bytes[1] == Kind::Relay as u8);
+                    self.exercised.relayed_packets += usize::from(is_relayed);
+                }
+                Crossing::RequestedTimer(timer) => pending.push((timer, now)),
+                Crossing::DeliveredTimer(timer) => {
+                    // Of equal timers, the oldest stays. So a lost timer cannot hide behind its successors.
+                    let place = pending.iter().rposition(|(requested, _)| *requested == timer);
+                    let place = place.unwrap_or_else(|| {
+                        panic!("{addr} at {now} ms: foca did not request {timer:?}")
+                    });
+                    pending.remove(place);
+                    self.exercised.timers_delivered.insert(name_of(&timer));
+                }
+            }
+        }
+        assert_eq!(node.counters.swim_errors, 0, "{addr} at {now} ms: errors of foca");
+        check_members(node, now);
+    }
+
+    /// Checks a datagram that a node sends.
+    pub(super) fn check_sent(&self, datagram: &[u8]) {
+        if let Some(packet) = foca_packet(datagram) {
+            assert!(self.written.contains(&packet), "no foca wrote {}", hex(&packet));
+        }
+    }
+
+    /// Returns the timers that the foca of a node has requested before this millisecond, and still waits for. foca must have a
+    /// member: without one, its timers are void.
+    pub(super) fn undelivered(&self, addr: SocketAddr, before: u64) -> Vec<&(FocaTimer, u64)> {
+        let pending = self.pending[&addr].iter();
+        let present = pending.clone().rev().find_map(|(timer, _)| match timer {
+            FocaTimer::ProbeRandomMember(token) => Some(*token),
+            _ => None,
+        });
+        assert!(present.is_some(), "the foca of {addr} does not probe");
+        let valid =
+            pending.filter(|(timer, _)| token_of(timer).is_none() || token_of(timer) == present);
+        valid.filter(|(_, requested)| *requested < before).collect()
+    }
+}
+
+fn check_members(node: &Node, now: u64) {
+    let swim = &node.components.swim;
+    let own_prefix = node.local.short_id().hash_prefix();
+    let mut in_table = Vec::new();
+    for member in node.members.iter() {
+        let common_bits = (member.short_id().hash_prefix() ^ own_prefix).leading_zeros();
+        if member.is_up() && common_bits >= swim.group_bits() {
+            in_table.push((member.short_id(), member.status));
+        }
+    }
+    let mut in_foca = swim.members();
+    in_foca.sort_by_key(|(id, _)| *id);
+    in_table.sort_by_key(|(id, _)| *id);
+    assert_eq!(in_foca, in_table, "{} at {now} ms: foca and the member table", node.name());
+}
+
+/// Returns the token of a timer. foca takes a new token when it loses its last member, which makes the older timers void.
+const fn token_of(timer: &FocaTimer) -> Option<u8> {
+    match timer {
+        FocaTimer::ProbeRandomMember(token)
+        | FocaTimer::SendIndirectProbe { token, .. }
+        | FocaTimer::ChangeSuspectToDown { token, .. }
+        | FocaTimer::PeriodicAnnounce(token)
+        | FocaTimer::PeriodicAnnounceDown(token)
+        | FocaTimer::PeriodicGossip(token) => Some(*token),
+        FocaTimer::RemoveDown(_) => None,
+    }
+}
+
+const fn name_of(timer: &FocaTimer) -> &'static str {
+    match timer {
+        FocaTimer::ProbeRandomMember(_) => "ProbeRandomMember",
+        FocaTimer::SendIndirectProbe { .. } => "SendIndirectProbe",
+        FocaTimer::ChangeSuspectToDown { .. } => "ChangeSuspectToDown",
+        FocaTimer::RemoveDown(_) => "RemoveDown",
+        _ => "a periodic timer",
+    }
+}
+
+/// Returns the foca packet in a Swim or Relay datagram.
+pub(super) fn foca_packet(datagram: &[u8]) -> Option<Box<[u8]>> {
+    match open_body(datagram)? {
+        Body::Swim(packet) => Some(packet.into()),
+        Body::Relay(
+            Relay::To(_, DetectorMessage::Swim(packet))
+            | Relay::From(_, DetectorMessage::Swim(packet)),
+        ) => Some(packet),
+        _ => None,
+    }
+}
+
+/// Returns the body of a Swim or Relay datagram, and none for other kinds.
+pub(super) fn open_body(datagram: &[u8]) -> Option<Body<'static>> {
+    let kind =
+        Kind::from_u8(datagram[1]).filter(|kind| matches!(kind, Kind::Swim | Kind::Relay))?;
+    let mut plain = Vec::new();
+    let opened = envelope::open(&ring(), datagram, &mut plain).expect("authentic");
+    match wire::parse(kind, opened.body).expect("well formed").body {
+        Body::Swim(packet) => Some(Body::Swim(packet.into_owned().into())),
+        Body::Relay(relay) => Some(Body::Relay(relay)),
+        _ => None,
+    }
+}

@@ -1,0 +1,100 @@
+//! foca runs within a group of at most 256 members. The harness checks that foca has exactly the members of the group.
+
+use std::net::SocketAddr;
+use std::ops::Range;
+
+use super::boundary_checks::foca_packet;
+use super::harness::{World, addr, node_with, session};
+use crate::detector::swim::Contents;
+use crate::types::Status;
+use crate::wire::envelope::MAX_BODY;
+use crate::wire::tests::golden::name;
+use crate::wire::{Body, Kind, Update, write_updates};
+use crate::{Command, Endpoints, Identity, MemberState, SwimMessage};
+
+/// The name hashes of `n1@host` and of this node differ in their first bit.
+const OUTSIDER: u8 = 2;
+
+/// Returns a member that no process runs.
+fn assumed(number: u16) -> Identity {
+    let [high, low] = number.to_be_bytes();
+    let endpoints = Endpoints::one(SocketAddr::from(([10, 1, high, low], 4747)));
+    Identity { name: name(&format!("m{number}@host")), session: session(0), endpoints }
+}
+
+/// Returns node 1 and the outsider. Without anti-entropy, the outsider does not learn of the members that node 1 assumes.
+fn pair() -> World {
+    let nodes = [1, OUTSIDER].map(|n| node_with(n, session(n), 0, |_| {}));
+    let mut world = World::of(nodes.into());
+    world.connect(OUTSIDER, 1);
+    world.run(6_000);
+    world.loses_kind = Some(Kind::Sync);
+    world
+}
+
+fn assume(world: &mut World, numbers: Range<u16>) {
+    world.command(1, Command::Assume(numbers.map(assumed).collect()));
+}
+
+/// The outsider tells node 1 that these members have left.
+fn leave(world: &mut World, numbers: Range<u16>) {
+    for Identity { name, session, endpoints } in numbers.map(assumed) {
+        let update = Update::new(name, session, endpoints, Status::new(MemberState::Left, 0));
+        let (body, _) = write_updates(&[update], MAX_BODY);
+        world.forge(OUTSIDER, 1, &Body::Updates(body.into()));
+    }
+}
+
+/// Returns the bits that the group of node 1 has in common, and the number of its other members.
+fn group(world: &mut World) -> (u32, usize) {
+    let swim = &world.node(1).components.swim;
+    (swim.group_bits(), swim.members().len())
+}
+
+#[test]
+fn group_splits_above_256_members_and_merges_again() {
+    let mut world = pair();
+    assume(&mut world, 0..255);
+    assert_eq!(group(&mut world), (0, 256));
+    assume(&mut world, 255..256);
+    let (bits, members) = group(&mut world);
+    assert!(bits == 1 && (100..156).contains(&members), "{bits} bits, {members} members");
+    assume(&mut world, 256..700);
+    assert_eq!(group(&mut world).0, 2);
+
+    leave(&mut world, 192..700);
+    assert_eq!(
+        group(&mut world).0,
+        1,
+        "193 members are too many, or the group would soon split again"
+    );
+    leave(&mut world, 150..192);
+    assert_eq!(group(&mut world), (0, 151));
+}
+
+#[test]
+fn ping_from_outside_the_group_is_answered() {
+    let mut world = pair();
+    assume(&mut world, 0..300);
+    let outsider = world.node(OUTSIDER).local.short_id();
+    let members = world.node(1).components.swim.members();
+    assert!(members.iter().all(|(id, _)| *id != outsider));
+
+    let since = world.sent.len();
+    world.run(6_000);
+    let mut pings = Vec::new();
+    let mut acks = Vec::new();
+    for (_, from, to, bytes) in &world.sent[since..] {
+        let Some(packet) = foca_packet(bytes) else { continue };
+        if *from == addr(OUTSIDER) && packet[0] == SwimMessage::Ping as u8 {
+            pings.push(packet[1]);
+        }
+        if *to == addr(OUTSIDER) {
+            acks.extend(
+                Contents::read(&packet).expect("well formed").ack.map(|(_, number)| number),
+            );
+        }
+    }
+    assert!(pings.len() >= 2 && acks == pings, "Pings {pings:?}, Acks {acks:?}");
+    assert_eq!(world.state(1, OUTSIDER), MemberState::Alive);
+}

@@ -1,0 +1,11 @@
+//! Tests of whole nodes that need their private state. `harness` runs the nodes, and calls `boundary_checks` after each input.
+
+mod boundary_checks;
+mod detection;
+mod foca_boundary;
+mod groups;
+mod harness;
+mod joining;
+mod paths;
+mod random_steps;
+mod sessions;

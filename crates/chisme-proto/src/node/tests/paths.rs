@@ -1,0 +1,91 @@
+//! Paths to members: redirected datagrams, forwarders that go away, and further addresses.
+
+use std::net::SocketAddr;
+
+use super::harness::{World, addr};
+use crate::{Command, Endpoints, Event, MemberState, NameHash};
+
+fn path(world: &mut World, by: u8, of: u8) -> Option<SocketAddr> {
+    let name = format!("n{of}@host").parse().expect("valid");
+    world.node(by).members.find(NameHash::of(&name)).expect("it is known").path()
+}
+
+fn suspicions(world: &World) -> usize {
+    world.events.iter().filter(|(_, _, event)| matches!(event, Event::Suspect(_))).count()
+}
+
+/// An attacker makes each datagram of member 2 look as if it came from a victim, another one each time.
+#[test]
+fn redirected_datagrams_draw_no_more_than_their_length() {
+    let mut world = World::joined(4);
+    let since = world.sent.len();
+    let is_victim = |addr: SocketAddr| addr.ip().to_string().starts_with("10.9.");
+    world.way = |from, to, n| {
+        let victim = SocketAddr::from(([10, 9, (n / 256) as u8, n as u8], 4747));
+        Some((if from == addr(2) && to == addr(1) { victim } else { from }, to))
+    };
+    world.run(60_000);
+    let len = |wanted: &dyn Fn(SocketAddr, SocketAddr) -> bool| {
+        let sent = world.sent[since..].iter().filter(|(_, from, to, _)| wanted(*from, *to));
+        sent.fold((0, 0), |(count, sum), (.., bytes)| (count + 1, sum + bytes.len()))
+    };
+    let (redirected, drawn) = (
+        len(&|from, to| from == addr(2) && to == addr(1)),
+        len(&|from, to| from == addr(1) && is_victim(to)),
+    );
+    println!("redirected {redirected:?}, drawn {drawn:?}");
+    assert!(redirected.0 > 50 && drawn.1 <= redirected.1, "{redirected:?} {drawn:?}");
+    assert_eq!(path(&mut world, 1, 2), Some(addr(2)));
+    assert_eq!(suspicions(&world), 0);
+}
+
+/// Somebody forwards all datagrams between two members under an address of its own, and stops that later.
+#[test]
+fn member_is_found_again_after_a_relay_has_gone() {
+    let mut world = World::joined(4);
+    // The direct way is closed, so the relay gets the path.
+    world.way = |from, to, _| match (from, to) {
+        (from, to) if from == addr(2) && to == addr(1) => Some((addr(77), to)),
+        (from, to) if from == addr(1) && to == addr(77) => Some((from, addr(2))),
+        (from, to) if from == addr(1) && to == addr(2) => None,
+        same => Some(same),
+    };
+    world.run(20_000);
+    assert_eq!(path(&mut world, 1, 2), Some(addr(77)));
+    world.way = |from, to, _| (to != addr(77)).then_some((from, to));
+    world.run(20_000);
+    assert_eq!((path(&mut world, 1, 2), suspicions(&world)), (Some(addr(2)), 0));
+    // While the direct way works, a relay gets nothing.
+    world.way = |from, to, _| match (from, to) {
+        (from, to) if from == addr(2) && to == addr(1) => Some((addr(77), to)),
+        (from, to) if from == addr(1) && to == addr(77) => Some((from, addr(2))),
+        same => Some(same),
+    };
+    world.run(20_000);
+    assert_eq!(path(&mut world, 1, 2), Some(addr(2)));
+}
+
+#[test]
+fn further_address_is_learned_and_survives_a_refutation() {
+    // Most members hear of it from others.
+    let mut world = World::joined(16);
+    let second = SocketAddr::from(([10, 1, 0, 2], 4747));
+    let mut endpoints = Endpoints::one(addr(2));
+    endpoints.add(second);
+    let all = vec![addr(2).ip(), second.ip()];
+    world.command(2, Command::SetAddresses { endpoints, all });
+    let is_known = |world: &mut World, by: u8| {
+        let name = "n2@host".parse().expect("valid");
+        world.node(by).member(&name).expect("it is known").endpoints.contains(second)
+    };
+    world.run(10_000);
+    assert!((3..=16).all(|by| is_known(&mut world, by)), "the new address");
+    world.stop(2);
+    while world.state(2, 1) == MemberState::Alive {
+        world.run(1);
+    }
+    world.resume(2);
+    world.run(10_000);
+    assert_eq!(world.state(2, 1), MemberState::Alive);
+    assert!((3..=16).all(|by| is_known(&mut world, by)), "after the refutation");
+}

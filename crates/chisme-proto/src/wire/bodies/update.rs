@@ -1,0 +1,126 @@
+//! Updates about members, and the body of the Updates datagram that broadcasts them.
+
+use std::time::Duration;
+
+use bincode::{BorrowDecode, Encode};
+use bytes::Buf;
+
+use crate::types::{Incarnation, NameHash, Status};
+use crate::wire::{Malformed, decode_prefix, encode};
+use crate::{DownCause, DownReason, Endpoints, MemberState, NodeName, Session};
+
+/// The bytes of the shortest update: `a@b` at an IPv4 address, with varints of one byte.
+pub(crate) const MIN_UPDATE_LEN: usize = 21;
+
+/// The bytes of the count before the updates.
+const COUNT_LEN: usize = 2;
+
+/// One update about one member.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
+#[bincode(crate = "crate::wire::codec")]
+pub(crate) struct Update {
+    pub(crate) name: NodeName,
+    pub(crate) endpoints: Endpoints,
+    pub(crate) session: Session,
+    pub(crate) incarnation: Incarnation,
+    pub(crate) state: UpdateState,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
+#[bincode(crate = "crate::wire::codec")]
+pub(crate) enum UpdateState {
+    Alive,
+    Suspect,
+    /// Without `reported_by`, the sender of the update has detected the failure.
+    Down(Box<DownCause>),
+    Forgotten,
+    Left,
+}
+
+impl Update {
+    /// Returns an update with this status. For a Down, [`with_cause`](Self::with_cause) adds the cause.
+    pub(crate) fn new(
+        name: NodeName,
+        session: Session,
+        endpoints: Endpoints,
+        status: Status,
+    ) -> Self {
+        let state = match status.state {
+            MemberState::Alive => UpdateState::Alive,
+            MemberState::Suspect => UpdateState::Suspect,
+            MemberState::Down if status.is_forgotten => UpdateState::Forgotten,
+            MemberState::Down => {
+                UpdateState::Down(Box::new(DownCause::new(DownReason::NoResponse, Duration::ZERO)))
+            }
+            MemberState::Left => UpdateState::Left,
+        };
+        Self { name, endpoints, session, incarnation: status.incarnation, state }
+    }
+
+    /// Sets the cause, if the update is a Down.
+    pub(crate) fn with_cause(mut self, cause: DownCause) -> Self {
+        if let UpdateState::Down(known) = &mut self.state {
+            **known = cause;
+        }
+        self
+    }
+
+    pub(crate) const fn status(&self) -> Status {
+        match self.state {
+            UpdateState::Alive => Status::new(MemberState::Alive, self.incarnation),
+            UpdateState::Suspect => Status::new(MemberState::Suspect, self.incarnation),
+            UpdateState::Down(_) => Status::new(MemberState::Down, self.incarnation),
+            UpdateState::Forgotten => Status::forgotten(self.incarnation),
+            UpdateState::Left => Status::new(MemberState::Left, self.incarnation),
+        }
+    }
+
+    pub(crate) fn cause(&self) -> Option<&DownCause> {
+        match &self.state {
+            UpdateState::Down(cause) => Some(cause),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn hash(&self) -> NameHash {
+        NameHash::of(&self.name)
+    }
+
+    /// Returns whether a member can have these endpoints.
+    pub(crate) fn is_valid(&self) -> bool {
+        self.endpoints.are_usable()
+    }
+}
+
+/// Reads the body of an Updates datagram. Anything left over makes it malformed.
+pub(crate) fn parse_updates(mut bytes: &[u8]) -> Result<Vec<Update>, Malformed> {
+    let count = bytes.try_get_u16().map_err(|_| Malformed)?;
+    let mut updates = Vec::with_capacity(usize::from(count).min(bytes.len() / MIN_UPDATE_LEN));
+    for _ in 0..count {
+        let (update, used): (Update, usize) = decode_prefix(bytes)?;
+        if !update.is_valid() {
+            return Err(Malformed);
+        }
+        updates.push(update);
+        bytes = &bytes[used..];
+    }
+    if bytes.is_empty() { Ok(updates) } else { Err(Malformed) }
+}
+
+/// Writes the body of an Updates datagram with as many updates as fit `room` bytes, but at least one. Returns the body and
+/// the number of its updates.
+pub(crate) fn write_updates(updates: &[Update], room: usize) -> (Vec<u8>, usize) {
+    let mut bytes = vec![0; COUNT_LEN];
+    let mut count: u16 = 0;
+    for update in updates {
+        let before = bytes.len();
+        encode(update, &mut bytes);
+        if bytes.len() > room && count > 0 {
+            bytes.truncate(before);
+            break;
+        }
+        count += 1;
+    }
+    bytes[..COUNT_LEN].copy_from_slice(&count.to_be_bytes());
+    (bytes, count.into())
+}

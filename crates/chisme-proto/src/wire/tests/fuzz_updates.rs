@@ -1,0 +1,66 @@
+//! Property tests of Updates bodies: no input panics, and encoded bodies read back.
+
+use proptest::collection::vec;
+use proptest::prelude::proptest;
+
+use super::fuzz::{ANY_NAME, SHORT_NAME, an_update, mutation, parse_as_each_kind};
+use super::golden::{addr, name};
+use crate::types::Status;
+use crate::wire::envelope::MAX_BODY;
+use crate::wire::{MIN_UPDATE_LEN, Update, encoded_len, parse_updates, write_updates};
+use crate::{Endpoints, MemberState, Session};
+
+proptest! {
+    #[test]
+    fn updates_that_fit_read_back(updates in vec(an_update(ANY_NAME), 1..8), room in 0..MAX_BODY) {
+        let (bytes, count) = write_updates(&updates, room);
+        assert_eq!(parse_updates(&bytes).expect("we wrote it"), updates[..count]);
+        assert!(count == 1 || (count > 1 && bytes.len() <= room));
+        if let Some(next) = updates.get(count) {
+            assert!(bytes.len() + encoded_len(next) > room, "another update fits");
+        }
+    }
+
+    #[test]
+    fn damaged_updates_do_not_panic(
+        updates in vec(an_update(SHORT_NAME), 0..5),
+        mutations in vec(mutation(), 0..6),
+    ) {
+        let (mut bytes, _) = write_updates(&updates, MAX_BODY);
+        mutations.into_iter().for_each(|mutation| mutation.apply(&mut bytes));
+        parse_as_each_kind(&bytes);
+    }
+}
+
+fn shortest(state: MemberState) -> Update {
+    let endpoints = Endpoints::one(addr("10.0.0.1:1"));
+    Update::new(name("a@b"), Session::from_u64(1), endpoints, Status::new(state, 0))
+}
+
+#[test]
+fn body_length_must_match_its_updates() {
+    let updates = vec![shortest(MemberState::Alive); 2];
+    let (mut bytes, _) = write_updates(&updates, MAX_BODY);
+    assert_eq!(bytes.len(), 2 + 2 * MIN_UPDATE_LEN);
+    assert!(parse_updates(&bytes[..2 + MIN_UPDATE_LEN]).is_err(), "one is missing");
+    assert_eq!(parse_updates(&bytes), Ok(updates));
+    bytes.push(0);
+    assert!(parse_updates(&bytes).is_err(), "one byte too many");
+}
+
+#[test]
+fn invalid_update_is_malformed() {
+    // The state is the last byte of the shortest update. The reason of a Down follows it.
+    const STATE: usize = 2 + MIN_UPDATE_LEN - 1;
+    for (state, offset, unknown) in
+        [(MemberState::Left, STATE, 5), (MemberState::Down, STATE + 1, 4)]
+    {
+        let (mut bytes, _) = write_updates(&[shortest(state)], MAX_BODY);
+        bytes[offset] = unknown - 1;
+        assert!(parse_updates(&bytes).is_ok(), "{state}");
+        bytes[offset] = unknown;
+        assert!(parse_updates(&bytes).is_err(), "{state}");
+    }
+    let nowhere = Update { endpoints: Endpoints::default(), ..shortest(MemberState::Alive) };
+    assert!(parse_updates(&write_updates(&[nowhere], MAX_BODY).0).is_err());
+}

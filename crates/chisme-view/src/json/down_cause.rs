@@ -1,0 +1,47 @@
+//! The JSON representation of why a member is down.
+
+use std::time::Duration;
+
+use chisme_proto::{DownReason, NameError, NodeName};
+use serde::{Deserialize, Serialize};
+
+/// Why a member is down, and which node detected the failure.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "utoipa", derive(utoipa::ToSchema))]
+pub struct DownCause {
+    /// `no_response`, `process_exited`, `frozen` or `restarted`. Later versions may add others.
+    pub reason: String,
+    /// How long the detecting node had probed the member in vain, in milliseconds.
+    pub silence_ms: u64,
+    /// The member that detected the failure, `name@host`. Absent if the agent's own node detected it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "utoipa", schema(nullable = false))]
+    pub reported_by: Option<String>,
+    /// The cause as one line for people. The wording may change.
+    pub text: String,
+}
+
+impl DownCause {
+    /// Returns the cause as the library has it. None if only a later version knows the reason, so that an older client can
+    /// still list the members.
+    pub(super) fn parse(&self) -> Result<Option<chisme_proto::DownCause>, NameError> {
+        let Ok(reason) = self.reason.parse::<DownReason>() else { return Ok(None) };
+        let mut cause =
+            chisme_proto::DownCause::new(reason, Duration::from_millis(self.silence_ms));
+        if let Some(reporter) = &self.reported_by {
+            cause.reported_by = Some(NodeName::parse(reporter)?);
+        }
+        Ok(Some(cause))
+    }
+}
+
+impl From<&chisme_proto::DownCause> for DownCause {
+    fn from(cause: &chisme_proto::DownCause) -> Self {
+        Self {
+            reason: cause.reason.to_string(),
+            silence_ms: u64::try_from(cause.silence.as_millis()).unwrap_or(u64::MAX),
+            reported_by: cause.reported_by.as_ref().map(NodeName::to_string),
+            text: cause.to_string(),
+        }
+    }
+}
