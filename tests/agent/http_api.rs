@@ -59,7 +59,7 @@ fn answers_match_their_description() {
         ("patch", "/v1/tags", json!({ "zone": null, "rack": "b7" })),
         ("post", "/v1/connect", json!({ "peer": loopback.at(2) })),
         ("post", "/v1/ping", json!({ "name": "n2@chisme.test" })),
-        ("post", "/v1/messages/{name}", json!({ "data": "user:42", "latest": true })),
+        ("post", "/v1/messages/{name}", json!({ "data": "user:42" })),
         ("post", "/v1/block", json!({ "addrs": [] })),
     ];
     for (method, path, body) in &bodies {

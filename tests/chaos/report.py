@@ -4,8 +4,8 @@ import statistics
 import textwrap
 from collections import Counter
 
-from history.entries import Rotated, Usage
-from history.index import History
+from history.entries import CACHE, Fault, Reader, Rotated, Usage
+from history.index import History, Round
 from verdict import Finding, Status, Verdict
 
 MAX_EXAMPLES = 3
@@ -39,9 +39,16 @@ def as_figures(verdicts: list[Verdict], histories: list[History]) -> dict[str, f
         "rounds": len(rounds),
         "faults": sum(len(round_.faults) for round_ in rounds),
         "messages": sum(len(history.messages) for history in histories),
+        "missed": _count_missed(histories),
         "key_rotations": sum(len(history.all(Rotated)) for history in histories),
     }
-    samples = [round_.checkpoint.seconds_to_agree for round_ in rounds]
+    missed_under_loss = []
+    for history in histories:
+        for round_ in history.single_fault_rounds(Fault.LOSS):
+            missed_under_loss.append(_count_missed_in(history, round_))
+    if missed_under_loss:
+        figures["missed_per_loss_round"] = round(statistics.mean(missed_under_loss), 2)
+    samples = [round_.checkpoint.seconds_to_agree for round_ in rounds if round_.faults]
     times = [seconds for seconds in samples if seconds is not None]
     if times:
         figures["median_seconds_to_agree"] = round(statistics.median(times), 2)
@@ -51,6 +58,19 @@ def as_figures(verdicts: list[Verdict], histories: list[History]) -> dict[str, f
         figures["max_resident_kib"] = max(usage.resident_kib for usage in usages)
         figures["max_descriptors"] = max(usage.descriptors for usage in usages)
     return figures
+
+
+def _count_missed(histories: list[History]) -> int:
+    count = 0
+    for history in histories:
+        count += sum(_count_missed_in(history, round_) for round_ in history.rounds)
+    return count
+
+
+def _count_missed_in(history: History, round_: Round) -> int:
+    """Counts the `missed` events of a round, at one reader of each agent."""
+    times = [time for node in history.nodes for time in history.missed_at(Reader(node, CACHE))]
+    return sum(round_.contains(time) for time in times)
 
 
 def _explain(verdict: Verdict) -> list[str]:
@@ -83,8 +103,10 @@ def _summarize(verdicts: list[Verdict], histories: list[History]) -> list[str]:
     faults = Counter(fault.value for round_ in rounds for fault in round_.faults)
     load = max((round_.checkpoint.load_average for round_ in rounds), default=0)
     statuses = Counter(verdict.status for verdict in verdicts)
+    messages = sum(len(history.messages) for history in histories)
     return [
         "faults: " + ", ".join(f"{count} {name}" for name, count in sorted(faults.items())),
         f"{len(rounds)} rounds, load average up to {load:.1f}",
+        f"{messages} messages, {_count_missed(histories)} missed events",
         "promises: " + ", ".join(f"{statuses[status]} {status.value.lower()}" for status in Status),
     ]

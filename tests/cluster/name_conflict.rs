@@ -30,11 +30,10 @@ fn newcomer_with_name_in_use_is_rejected() {
 }
 
 #[test]
-fn merge_stops_older_node_with_name() {
+fn older_node_gives_way_until_the_name_is_free() {
     let loopback = Loopback::new();
     let a = named(&loopback, "a", 1).start_ready();
-    let mut older =
-        Spec::named("twin").seeds(&[&loopback.at(1)]).bind(&loopback.at(2)).start_ready();
+    let older = Spec::named("twin").seeds(&[&loopback.at(1)]).bind(&loopback.at(2)).start_ready();
     let b = named(&loopback, "b", 3).start_ready();
     let mut newer =
         Spec::named("twin").seeds(&[&loopback.at(3)]).bind(&loopback.at(4)).start_ready();
@@ -42,11 +41,11 @@ fn merge_stops_older_node_with_name() {
     b.expect_view(&[&newer.name]);
 
     a.run(&["connect", &loopback.at(3)]).expect_success();
-    let status = older.expect_end();
-    assert!(matches!(status, Some(code) if code != 0), "an error: {status:?}");
-    older.expect_log(&["twin@chisme.test"]);
+    older.expect_log(&["joins again when the name is free"]);
+    older.expect_view(&[]);
     a.expect_view(&[&b.name, &newer.name]);
     b.expect_view(&[&a.name, &newer.name]);
     newer.expect_view(&[&a.name, &b.name]);
-    assert!(newer.is_running());
+    newer.crash();
+    older.expect_view(&[&a.name, &b.name]);
 }

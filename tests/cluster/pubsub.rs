@@ -16,16 +16,17 @@ fn message_reaches_subscribers_of_other_agent() {
     let mut two = again.start_ready();
     one.expect("up", "n2@chisme.test");
 
-    chisme(here, &["publish", "--latest", "my settings/50 %", "old"]).expect_success();
     let mut lines = Follower::start(there, &["subscribe", "my settings/50 %", "--json"]);
-    lines.expect(&["\"message\"", &one.name, "\"data\":\"old\""]);
     let file = there.join("copy");
     let command = format!("cat > {}; echo $CHISME_EVENT $CHISME_FROM", file.display());
     let mut copies = Follower::start(there, &["subscribe", "my settings/50 %", "--exec", &command]);
     copies.expect(&["missed"]);
+    // Nothing shows when the first subscriber is connected.
+    until("both subscribers have the message", || {
+        chisme(here, &["publish", "my settings/50 %", "new"]).expect_success();
+        lines.find(&["\"message\"", &one.name, "\"data\":\"new\""]).is_some()
+    });
     copies.expect(&["message", &one.name]);
-    chisme(here, &["publish", "my settings/50 %", "new"]).expect_success();
-    lines.expect(&["\"data\":\"new\""]);
     until("the file has the message", || {
         std::fs::read_to_string(&file).is_ok_and(|text| text == "new")
     });
@@ -40,4 +41,23 @@ fn message_reaches_subscribers_of_other_agent() {
 
     let run = chisme(here, &["publish", "cache", &"x".repeat(16 * 1024)]);
     assert_eq!(run.status, Some(2), "{run}");
+}
+
+#[test]
+fn restarted_agent_without_seeds_does_not_publish_alone() {
+    let loopback = Loopback::new();
+    let dir = TempDir::new().expect("a runtime directory");
+    let seedless = Spec::named("n1").no_seeds().bind(&loopback.at(1)).runtime_dir(dir.path());
+    let mut one = seedless.start_ready();
+    one.run(&["publish", "cache", "alone"]).expect_success();
+    let mut two = Spec::named("n2").seeds(&[&loopback.at(1)]).bind(&loopback.at(2)).start_ready();
+    one.expect("up", &two.name);
+    until("the agent remembers its peer", || dir.path().join("n1@chisme.test.peers").exists());
+
+    one.crash();
+    two.crash();
+    let one = seedless.start_ready();
+    let run = one.run(&["publish", "cache", "user:42"]);
+    assert_eq!(run.status, Some(1), "{run}");
+    assert!(run.to_string().contains("was not sent"), "{run}");
 }

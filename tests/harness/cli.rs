@@ -53,9 +53,12 @@ impl Follower {
     /// Waits for a line that contains all of `texts`. Earlier lines are discarded.
     #[track_caller]
     pub(crate) fn expect(&mut self, texts: &[&str]) -> String {
-        until_some(&format!("a line contains {texts:?}"), || {
-            self.lines.try_iter().find(|line| texts.iter().all(|text| line.contains(text)))
-        })
+        until_some(&format!("a line contains {texts:?}"), || self.find(texts))
+    }
+
+    /// Like [`expect`](Self::expect), among the lines that have come so far.
+    pub(crate) fn find(&mut self, texts: &[&str]) -> Option<String> {
+        self.lines.try_iter().find(|line| texts.iter().all(|text| line.contains(text)))
     }
 }
 

@@ -2,13 +2,13 @@
 """A small member of a chisme cluster (protocol version 1), written from PROTOCOL.md.
 
 It joins, answers all that a member has to answer, keeps a table of the members and
-probes them in a simple way. It forwards messages, finds those that it has missed, and
-publishes those of its flag --publish as soon as another member is up. It spreads no gossip,
-publishes no latest messages, and ignores records (tags and services), name conflicts and
-IPv6. It sends to loopback addresses only.
+probes them in a simple way. It reads records and messages, and requests those that it lacks.
+As soon as another member is up, it publishes the tags of --tag and the messages of --publish.
+It forwards no broadcast, and ignores name conflicts and IPv6. It sends to loopback addresses only.
 
 Lines on stdout: `up NAME`, `down NAME`, `left NAME`, `refuted INCARNATION`,
-`message FROM 'TOPIC' 'TEXT'`, `missed FROM` (some messages of this sender did not arrive).
+`record NAME TAGS SERVICES`, `message FROM 'TOPIC' 'TEXT'`, and `missed` if it skips messages,
+or if a member is down or comes back.
 """
 import argparse
 import hashlib
@@ -23,12 +23,12 @@ import socket
 import struct
 import sys
 import time
-from collections import OrderedDict
-from dataclasses import dataclass, replace
+from collections import OrderedDict, namedtuple
+from dataclasses import dataclass, field, replace
 
 # Kinds of datagrams, and types of sections.
 HELLO, HELLO_ACK, PROOF, WELCOME, REFUSED, SWIM, ECHO, ECHO_REPLY, LEAVING, LEAVING_ACK, INTRODUCE = range(1, 12)
-MESSAGE, PROBE, PROBE_ACK, RELAY, UPDATES = range(15, 20)
+TRANSFER, PROBE, PROBE_ACK, RELAY, UPDATES = range(15, 20)
 SYNC = 0x40
 S_SENDER, S_BODY, S_DIGEST, S_PADDING = range(1, 5)
 # Bodies of kind Sync.
@@ -38,8 +38,9 @@ PING, ACK, PING_REQ, INDIRECT_PING, INDIRECT_ACK, FORWARDED_ACK, GOSSIP = range(
 # The two legs through a relay, and the kinds that a relay carries, in the order of their numbers there.
 TO, FROM = range(2)
 RELAYED = SWIM, PROBE, PROBE_ACK
-# Bodies of kind Message.
-NEW, REPEATED, RECEIVED, MISSING, STREAMS, COMPARE, ASK_LATEST, LATEST = range(8)
+# Items of a Transfer, and kinds of content.
+NEW, REQUESTED, REQUEST, MESSAGE_ACK, CHECKPOINT = range(5)
+RECORD, MESSAGE = range(2)
 
 ALIVE, SUSPECT, DOWN, FORGOTTEN, LEFT = range(5)
 NO_RESPONSE, PROCESS_EXITED, FROZEN, RESTARTED = range(4)  # why a member is down
@@ -51,10 +52,11 @@ WINDOW, MAX_JUMP = 1024, 2**20    # replay protection
 MAX_MEMBERS, MAX_HELLOS = 65536, 16384
 PROBE_PERIOD, SUSPICION, TICK = 1.0, 2.25, 0.2
 END = b"\xff" * 16                # "up to the end" in a Sync page
-PART, MAX_LIST = 640, 900         # bytes of a message in one part, and of a list in one datagram
-KEEP, MAX_KEPT = 60.0, 1024       # how long parts are kept for others, and how many
-REPEAT, GIVE_UP, NEWCOMER = 0.2, 3.0, 10.0
-MAX_TRIES, RECEIVERS, MAX_STREAMS = 25, 7, 4096
+FRAGMENT, MAX_CONTENT = 272, 16385
+MAX_KEPT = 1024                   # whole messages, and as many incomplete contents
+MAX_REQUESTS = 16                 # for the messages of one sender in one tick
+REQUEST_TICKS, CONFIRM_TICKS = 15, 25
+NEWCOMER = 5.0                    # seconds after the join in which earlier messages are skipped
 NAME = re.compile(r"[A-Za-z0-9_.-]+@[A-Za-z0-9_.-]+")
 U64 = 2**64 - 1
 
@@ -129,8 +131,11 @@ class Reader:
     def hash(self):
         return self.take(16)
 
+    def text(self):
+        return self.take(self.number(16)).decode()
+
     def name(self):
-        name = self.take(self.number(16)).decode()
+        name = self.text()
         if len(name) > 255 or not NAME.fullmatch(name):
             raise ValueError("bad name")
         return name
@@ -171,6 +176,8 @@ class Reader:
             reason, _silence, _reporter = self.byte(), self.number(32), self.option(self.name)
             if reason > RESTARTED:
                 raise ValueError("bad reason")
+        if member.status == LEFT:
+            member.last = self.number(62)
         return member
 
     def count(self):
@@ -212,9 +219,8 @@ class Reader:
         return leg, other, self.data[start:self.at], kind, body
 
     def row(self):
-        member = self.update()
-        member.version, _length = self.number(64), self.number(16)
-        return member
+        """Update, version of the record, checkpoint."""
+        return self.update(), self.number(62), self.number(62)
 
     def buckets(self):
         """A set of buckets: 64 in each number."""
@@ -244,37 +250,37 @@ class Reader:
     def many(self, read):
         return [read() for _ in range(self.number(64))]
 
-    def stream(self):
-        return self.hash(), self.u64()
+    def id(self):
+        content_id = Id(self.hash(), self.u64(), self.number(32), self.number(62))
+        if content_id.kind > MESSAGE or not content_id.number:
+            raise ValueError("bad id")
+        return content_id
 
-    def part(self):
-        part = Part(self.stream(), self.number(62), self.byte(), self.byte(), self.number(64),
-                    self.take(self.number(16)).decode(), self.take(self.number(16)))
-        if part.number <= part.before or not 1 <= len(part.topic.encode()) <= 128:
-            raise ValueError("bad part")
-        return part
+    def fragment(self):
+        content_id, length, index, data = self.id(), self.number(16), self.byte(), self.take(self.number(16))
+        if length > MAX_CONTENT or not data or len(data) != min(FRAGMENT, length - index * FRAGMENT):
+            raise ValueError("bad fragment")
+        return content_id, length, index, data
 
-    def stream_row(self):
-        """Name, session, last number, first one for the newcomer, seconds"""
-        return self.name(), self.u64(), self.number(64), self.number(64), self.byte()
-
-    def message(self):
-        """Returns the variant and its content."""
+    def item(self):
+        """Returns the variant of an item of a Transfer, and its fields."""
         variant = self.number(32)
-        if variant > LATEST:
-            raise ValueError("bad message")
-        return variant, {
-            NEW: lambda: self.many(self.part),
-            REPEATED: lambda: self.many(self.part),
-            RECEIVED: lambda: self.many(lambda: self.number(64)),
-            MISSING: lambda: self.many(lambda: (self.stream(), self.number(64), self.number(64))),
-            # digests of the streams and of the latest messages, rows before these, last, rows
-            STREAMS: lambda: (self.number(64), self.number(64), self.option(lambda: self.number(16)), self.byte(),
-                              self.many(self.stream_row)),
-            COMPARE: lambda: (self.number(16), self.option(lambda: self.number(32))),
-            ASK_LATEST: lambda: None,
-            LATEST: lambda: self.many(lambda: (self.name(), self.part())),
-        }[variant]()
+        if variant in (NEW, REQUESTED):
+            return variant, self.fragment()
+        if variant == REQUEST:
+            return variant, (self.id(), self.number(64))
+        if variant == MESSAGE_ACK:
+            return variant, self.number(62)
+        if variant == CHECKPOINT:
+            return variant, (self.name(), self.u64(), self.number(62))
+        raise ValueError("bad item")
+
+    def tags(self):
+        return dict(self.many(lambda: (self.text(), self.text())))
+
+    def service(self):
+        """Name, version, port, status, weight, metadata."""
+        return self.text(), self.text(), self.number(16), self.byte(), self.number(16), self.tags()
 
 
 # How the body of each kind is read. A body of another kind is skipped.
@@ -297,10 +303,10 @@ READ = {
     UPDATES: lambda r: [r.update() for _ in range(r.count())],
     # token, address to which it goes, incarnation that is suspect or down
     ECHO: lambda r: (r.number(64), r.option(r.address), r.option(lambda: r.number(16))),
-    LEAVING: lambda r: None,
+    LEAVING: lambda r: r.number(62),
     LEAVING_ACK: lambda r: None,
     INTRODUCE: lambda r: (r.name(), r.endpoints()),
-    MESSAGE: Reader.message,
+    TRANSFER: lambda r: r.many(r.item),
     SYNC: Reader.sync,
 }
 
@@ -353,26 +359,40 @@ def words(buckets):
     return varint(len(buckets)) + b"".join(map(varint, buckets))
 
 
-def digest(rows):
-    """The sum of the digests of (name hash, session, version)."""
-    return sum(mix(mix(mix(int.from_bytes(h[:8], "big")) ^ session) ^ version) for h, session, version in rows) & U64
+def digest(members):
+    return sum(member.digest for member in members) & U64
 
 
 def bucket(name_hash, fineness):
     return int.from_bytes(name_hash[:8], "big") >> 58 - fineness
 
 
-def short_digests(rows, fineness, salt):
+def short_digests(members, fineness, salt):
     """The digests of 64, 128, 256 or 512 buckets, in 512 bytes."""
     sums = [0] * (64 << fineness)
-    for row in rows:
-        sums[bucket(row[0], fineness)] += digest([row])
+    for member in members:
+        sums[bucket(member.hash, fineness)] += member.digest
     return b"".join(mix(s & U64 ^ mix(salt)).to_bytes(8, "big")[:8 >> fineness] for s in sums)
 
 
-def about(name_hash, session):
-    """The key of a stream."""
-    return name_hash + u64(session)
+class Id(namedtuple("Id", "hash session kind number")):
+    """Names a message, or one version of a record."""
+
+    def encode(self):
+        return self.hash + u64(self.session) + varint(self.kind) + varint(self.number)
+
+
+@dataclass
+class Published:
+    """What is known here of the record and the messages of one session."""
+    record: bytes = b""
+    version: int = 0     # of that record
+    offered: int = 0     # the highest version that another member has named
+    next: int = 1        # the message that readers wait for
+    last: int = 0        # the highest message number
+    checkpoint: int = 0
+    holder: str = ""     # the member that last named something that is missing here
+    ticks: int = 0       # with requests, since the last new fragment
 
 
 @dataclass
@@ -383,7 +403,8 @@ class Member:
     incarnation: int = 0
     status: int = ALIVE
     since: float = 0.0  # when it took this status here
-    version: int = 0    # of its record, as far as a page has told
+    last: int = 0       # the number of its last message, if it has left
+    published: Published = field(default_factory=Published, repr=False)
 
     def __post_init__(self):
         self.hash = hash_of(self.name)
@@ -402,10 +423,29 @@ class Member:
         """Of two updates about one session, the one with the higher rank counts."""
         return (self.status == LEFT, self.incarnation, min(self.status, DOWN))
 
-    def encode(self):
-        """This member sends no Down, which would need a cause."""
-        return (text(self.name) + endpoints(self.endpoints) + u64(self.session) + varint(self.incarnation)
-                + bytes([self.status]))
+    @property
+    def digest(self):
+        rotated = (self.published.checkpoint << 32 | self.published.checkpoint >> 32) & U64
+        return mix(mix(mix(int.from_bytes(self.hash[:8], "big")) ^ self.session) ^ self.published.version ^ rotated)
+
+    def id(self, kind, number):
+        return Id(self.hash, self.session, kind, number)
+
+    def is_newer_than(self, update, version, checkpoint):
+        """Whether this entry tells something that a row of a Sync page lacks."""
+        if self.session != update.session:
+            return self.session > update.session
+        if self.rank > update.rank:
+            return True
+        return self.up and (self.published.version > version or self.published.checkpoint > checkpoint)
+
+    def row(self):
+        """Encodes the row of a Sync page. This member sends no Down, which would need a reason."""
+        update = (text(self.name) + endpoints(self.endpoints) + u64(self.session) + varint(self.incarnation)
+                  + bytes([self.status]))
+        if self.status == LEFT:
+            return update + varint(self.last) + bytes(2)
+        return update + varint(self.published.version) + varint(self.published.checkpoint)
 
 
 @dataclass(frozen=True)
@@ -420,321 +460,212 @@ class Packet:
     statuses: list  # short id, incarnation, ALIVE or SUSPECT
 
 
-@dataclass(frozen=True)
-class Part:
-    """A part of a message, or all of it."""
-    stream: tuple  # name hash and session of its sender
-    number: int
-    before: int    # parts of the message before it
-    after: int
-    version: int   # 0 unless it replaces the latest message of its topic
-    topic: str
-    content: bytes
+# ---------------------------------------------------------------- records and messages
 
-    def encode(self):
-        return (about(*self.stream) + varint(self.number) + bytes([self.before, self.after]) + varint(self.version)
-                + text(self.topic) + varint(len(self.content)) + self.content)
+def remember(table, key, value):
+    """Adds an entry to an OrderedDict, and drops the oldest entry if there are too many."""
+    table[key] = value
+    if len(table) > MAX_KEPT:
+        table.popitem(last=False)
 
 
-@dataclass
-class Stream:
-    """What is known of the messages of one session of a sender."""
-    name: str
-    next: int             # the number that its readers wait for
-    last: int = 0         # the highest number
-    changed: float = 0.0  # when that was new
-    since: float = 0.0    # when the next one was found missing
-    asked: int = 0        # how often others were asked for it
-    holder: str = ""      # the member that had a later one
-
-    def seconds(self):
-        """For how long others may still lack the last message."""
-        return max(0, round(self.changed + KEEP - time.monotonic()))
+def fragment_count(length):
+    return (length + FRAGMENT - 1) // FRAGMENT
 
 
-# ---------------------------------------------------------------- messages
+class Transfers:
+    """Publishes, receives and requests records and messages."""
 
-class Messages:
-    """Sends, receives and forwards messages, and finds those that are missing."""
+    def __init__(self, node, tags, messages):
+        self.node, self.tags, self.to_publish = node, tags, messages
+        self.kept = OrderedDict()        # id -> content of a message
+        self.incomplete = OrderedDict()  # id -> {index: bytes of the fragment}
+        self.unconfirmed = {}            # number of a message of this member -> names of the members that have it
+        self.confirm_ticks = 0
+        self.joined = None               # when the first other member was up
 
-    def __init__(self, node, to_publish):
-        self.node, self.to_publish = node, to_publish
-        self.streams = {}           # name hash and session of the sender -> Stream
-        self.kept = OrderedDict()   # stream and number -> part, time of its arrival
-        self.started = time.monotonic()
-        self.kept_since = self.started  # everything that has come since then is kept
-        self.latest = {}            # topic -> version and name of the sender, part
-        self.unconfirmed = {}       # number -> part of this member, names of members that have it, time, tries
-        self.newcomer = True        # it does not know yet what others sent before it started
-        self.joined = None          # when the first other member was up
-        self.silent = True          # nobody has been heard lately
-        self.compared = self.asked_latest = self.tell_at = self.pause = 0.0
-
-    def others(self):
-        return self.node.all_up()[1:]
-
-    def own(self):
-        """Returns the stream of this member, and its key."""
-        me = self.node.me
-        return self.streams.setdefault((me.hash, me.session), Stream(me.name, 1)), (me.hash, me.session)
+    def tick(self):
+        others = self.node.all_up()[1:]
+        if not others:
+            return
+        if self.joined is None:
+            self.joined = time.monotonic()
+            self.publish(others)
+        self.repeat(others)
+        for owner in self.node.members.values():
+            self.request_missing(owner, others)
 
     # ------------------------------------------------------------ sending
 
-    def send(self, member, variant, payload=b""):
-        self.node.send(MESSAGE, bytes([variant]) + payload, member.session, member.endpoints[0])
+    def send(self, member, variant, fields):
+        """Sends a Transfer of one item, which always fits in 750 bytes."""
+        self.node.send_to(member, TRANSFER, varint(1) + varint(variant) + fields)
 
-    def send_list(self, members, variant, items):
-        """Sends encoded items in as many datagrams as they need."""
-        while items:
-            count, size = 1, len(items[0])
-            while count < len(items) and size + len(items[count]) <= MAX_LIST:
-                size += len(items[count])
-                count += 1
-            for member in members:
-                self.send(member, variant, varint(count) + b"".join(items[:count]))
-            items = items[count:]
+    def send_fragment(self, member, variant, content_id, content, index):
+        data = content[index * FRAGMENT:][:FRAGMENT]
+        self.send(member, variant,
+                  content_id.encode() + varint(len(content)) + bytes([index]) + varint(len(data)) + data)
 
-    def publish(self, topic, content):
-        own, key = self.own()
-        pieces = [content[at:at + PART] for at in range(0, len(content), PART)] or [b""]
-        for n, piece in enumerate(pieces):
-            part = Part(key, own.last + 1, n, len(pieces) - 1 - n, 0, topic, piece)
-            own.last, own.next = part.number, part.number + 1
-            self.keep(part)
-            self.unconfirmed[part.number] = part, set(), time.monotonic(), 0
-        self.note_change(own)
+    def broadcast(self, members, content_id, content):
+        count = fragment_count(len(content))
+        for member in members:
+            for index in range(count if count <= 3 else 1):
+                self.send_fragment(member, NEW, content_id, content, index)
 
-    def repeat(self, now):
-        """Sends what two others have not acknowledged."""
-        for number, (part, names, start, tries) in list(self.unconfirmed.items()):
-            lacking = [m for m in self.others() if m.name not in names]
-            if len(names) >= 2 or not lacking or tries == MAX_TRIES:
+    def publish(self, others):
+        me, own = self.node.me, self.node.me.published
+        if self.tags:
+            pairs = b"".join(text(key) + text(value) for key, value in sorted(self.tags.items()))
+            own.record, own.version = varint(len(self.tags)) + pairs + varint(0), 1
+            self.broadcast(others, me.id(RECORD, own.version), own.record)
+        for topic, data in self.to_publish:
+            own.last += 1
+            remember(self.kept, me.id(MESSAGE, own.last), text(topic) + data.encode())
+            self.unconfirmed[own.last] = set()
+
+    def repeat(self, others):
+        """Sends the messages that are not confirmed yet, and then the checkpoint."""
+        me, own = self.node.me, self.node.me.published
+        self.confirm_ticks += 1
+        for number, names in list(self.unconfirmed.items()):
+            content_id = me.id(MESSAGE, number)
+            if len(names) >= min(2, len(others)) or self.confirm_ticks > CONFIRM_TICKS or content_id not in self.kept:
                 del self.unconfirmed[number]
-            elif now >= start + REPEAT * tries:
-                self.unconfirmed[number] = part, names, start, tries + 1
-                self.send_list(lacking[:RECEIVERS], NEW, [part.encode()])
+            else:
+                self.broadcast([m for m in others if m.name not in names], content_id, self.kept[content_id])
+        # An earlier checkpoint would let a member that has just joined skip a message that is still on its way.
+        if not self.unconfirmed and own.checkpoint < own.last:
+            own.checkpoint = own.last
+            for member in others:
+                self.send(member, CHECKPOINT, text(me.name) + u64(me.session) + varint(own.last))
 
     # ------------------------------------------------------------ receiving
 
-    def receive(self, peer, body):
-        variant, content = body
-        if variant in (NEW, REPEATED):
-            self.on_parts(peer, content, variant == NEW)
-        elif variant == RECEIVED:
-            for number in content:
-                if number in self.unconfirmed:
-                    self.unconfirmed[number][1].add(peer.name)
-        elif variant == MISSING:
-            found = [part.encode() for key, first, last in content for (of, number), (part, _) in self.kept.items()
-                     if of == key and first <= number <= last]
-            self.send_list([peer], REPEATED, found[:64])
-        elif variant == STREAMS:
-            self.on_streams(peer, *content)
-        elif variant == COMPARE:
-            self.tell([peer], *content)
-        elif variant == ASK_LATEST:
-            self.send_list([peer], LATEST, [text(name) + part.encode() for (_, name), part in self.latest.values()])
-        else:
-            for name, part in content:
-                self.hand_out(name, [part])
-
-    def on_parts(self, peer, parts, new):
-        to_forward = []
-        for part in parts:
-            sender = self.streams.get(part.stream) or self.node.by_hash(part.stream[0])
-            is_first = part.number == part.before + 1
-            if not sender or self.newcomer and part.stream not in self.streams and not is_first:
-                continue
-            stream = self.learn(part.stream, sender.name, part.number, peer)
-            if not stream:
-                continue
-            if new and part.stream == (peer.hash, peer.session):
-                self.send(peer, RECEIVED, varint(1) + varint(part.number))
-            if part.number >= stream.next and (part.stream, part.number) not in self.kept:
-                self.keep(part)
-                to_forward.append(part.encode())
-                self.advance(part.stream, stream)
-        if new:
-            others = [m for m in self.others() if m.name != peer.name]
-            self.send_list(random.sample(others, min(len(others), RECEIVERS)), NEW, to_forward)
-
-    def keep(self, part):
-        self.kept[part.stream, part.number] = part, time.monotonic()
-        if len(self.kept) > MAX_KEPT:
-            self.forget_oldest()
-
-    def forget_oldest(self):
-        self.kept_since = self.kept.popitem(last=False)[1][1]
-
-    def message_at(self, key, number):
-        """Returns the parts of the message with this number, or None if one of them is missing."""
-        part, _ = self.kept.get((key, number), (None, 0))
-        if not part or part.before:
-            return None
-        parts = [self.kept.get((key, number + n), (None, 0))[0] for n in range(part.after + 1)]
-        return None if None in parts else parts
-
-    def advance(self, key, stream):
-        """Hands out the messages that follow without a gap."""
-        while parts := self.message_at(key, stream.next):
-            stream.next += len(parts)
-            stream.since, stream.asked = time.monotonic(), 0
-            self.hand_out(stream.name, parts)
-
-    def hand_out(self, name, parts):
-        topic, rank = parts[0].topic, (parts[0].version, name)
-        if rank[0]:
-            if topic in self.latest and self.latest[topic][0] >= rank:
-                return
-            self.latest[topic] = rank, parts[0]
-        content = b"".join(part.content for part in parts).decode(errors="replace")
-        print("message", name, repr(topic), repr(content), flush=True)
-
-    # ------------------------------------------------------------ finding what is missing
-
-    def note_change(self, stream, age=0.0):
-        """Notes that the last number of a stream has grown, and when. Others hear of it soon."""
-        now = time.monotonic()
-        stream.changed, self.tell_at, self.pause = now - age, now + 0.2, 0.2
-
-    def learn(self, key, name, last, peer, following=1, age=0.0):
-        """Notes the last number of a stream. Returns the stream, or None if it is not to be read."""
-        own, own_key = self.own()
-        if key == own_key:
-            if last > own.last:  # somebody has made it up: go on above it
-                own.last, own.next = last, last + 1
-            return None
-        stream = self.streams.get(key) or Stream(name, following)
-        if last - stream.last > MAX_JUMP and key != (peer.hash, peer.session) and not self.newcomer:
-            return None
-        if key not in self.streams and len(self.streams) >= MAX_STREAMS:
-            del self.streams[min(self.streams, key=lambda k: self.streams[k].changed)]
-        self.streams[key] = stream
-        if last > stream.last:
-            if stream.next > stream.last:
-                stream.since, stream.asked = time.monotonic(), 0
-            stream.last, stream.holder = last, peer.name
-            self.note_change(stream, age)
-        return stream
-
-    def told(self):
-        """The streams that others are told, the one that changed last first."""
-        up = {(m.hash, m.session) for m in self.node.all_up()}
-        told = [(key, s) for key, s in self.streams.items() if s.last and (key in up or s.seconds())]
-        return sorted(told, key=lambda row: -row[1].changed)
-
-    def digests(self):
-        latest = ((hash_of(topic), int.from_bytes(part.stream[0][:8], "big") ^ part.stream[1], part.version)
-                  for topic, (_, part) in self.latest.items())
-        return digest((*key, stream.last) for key, stream in self.told()), digest(latest)
-
-    def tell(self, members, skip=None, newcomer_age=None):
-        """Tells the streams that changed last, or those that a member has asked for."""
-        start = time.monotonic() - (newcomer_age or 0) / 1000 - 2
-
-        def first(key, stream):
-            """The number of the first message that concerns the newcomer, 0 if that is not known."""
-            if newcomer_age is None or start < self.kept_since and (key, 1) not in self.kept:
-                return 0
-            return min((part.number - part.before for part, at in self.kept.values()
-                        if part.stream == key and at >= start), default=stream.last + 1)
-
-        told = self.told()[skip or 0:]
-        rows, size = [], 0
-        for key, stream in told:
-            if size > MAX_LIST - 300 or skip is None and len(rows) == 8:  # a row may have 282 bytes
-                break
-            rows.append(text(stream.name) + u64(key[1]) + varint(stream.last) + varint(first(key, stream))
-                        + bytes([stream.seconds()]))
-            size += len(rows[-1])
-        last = len(rows) == len(told) and not self.newcomer
-        payload = (b"".join(map(varint, self.digests())) + option(None if skip is None else varint(skip))
-                   + bytes([last]) + varint(len(rows)) + b"".join(rows))
-        for member in members:
-            self.send(member, STREAMS, payload)
-
-    def compare(self, member, skip=0):
-        self.compared = time.monotonic()
-        age = varint(min(30_000, int((self.compared - self.started) * 1000))) if self.newcomer else None
-        self.send(member, COMPARE, varint(skip) + option(age))
-
-    def on_streams(self, peer, digest, latest, skip, last, rows):
-        for name, session, number, first, seconds in rows:
-            key = hash_of(name), session
-            if not self.newcomer:
-                first = 1
-            elif skip is None and key not in self.streams:
-                continue
-            self.learn(key, name, number, peer, first or number + 1, KEEP - seconds)
-        if skip is not None and last:
-            self.newcomer = False
-        elif skip is not None and rows:
-            self.compare(peer, skip + len(rows))
-        now = time.monotonic()
-        own = self.digests()
-        if skip is None and digest != own[0] and now - self.compared > 1:
-            self.compare(peer)
-        if latest != own[1] and now - self.asked_latest > 1:
-            self.asked_latest = now
-            self.send(peer, ASK_LATEST)
-
-    def ask(self, key, stream):
-        """Asks for the missing parts: the member that had a later one, the sender, or a random member."""
-        ranges = []
-        for number in range(stream.next, min(stream.last, stream.next + MAX_KEPT) + 1):
-            if (key, number) in self.kept:
-                continue
-            if ranges and ranges[-1][1] == number - 1:
-                ranges[-1][1] = number
+    def receive(self, peer, items):
+        for variant, fields in items:
+            if variant in (NEW, REQUESTED):
+                self.on_fragment(peer, variant, *fields)
+            elif variant == REQUEST:
+                self.on_request(peer, *fields)
+            elif variant == MESSAGE_ACK:
+                self.unconfirmed.get(fields, set()).add(peer.name)
             else:
-                ranges.append([number, number])
-        name = (stream.holder, stream.name, "")[stream.asked % 3]
-        others = self.others()
-        member = next((m for m in others if m.name == name), None) or random.choice(others)
-        self.send_list([member], MISSING, [about(*key) + varint(a) + varint(b) for a, b in ranges[:20]])
-        stream.asked += 1
+                name, session, number = fields
+                self.on_checkpoint(peer, Id(hash_of(name), session, MESSAGE, number))
 
-    def tick(self):
-        now, others = time.monotonic(), self.others()
-        while self.kept and now - next(iter(self.kept.values()))[1] > KEEP:
-            self.forget_oldest()
-        if not others:
+    def learn(self, peer, content_id):
+        """Notes that a version or a message exists. Returns its owner, if that is another member that is known."""
+        owner = self.node.by_id(content_id)
+        if not owner:
+            return None
+        published = owner.published
+        if owner is self.node.me:
+            if content_id.number > (published.version if content_id.kind == RECORD else published.last):
+                self.node.change_session()  # PROTOCOL.md, Records and messages, rule 6
+            return None
+        if content_id.kind == RECORD and content_id.number > published.offered:
+            published.offered, published.holder = content_id.number, peer.name
+        if content_id.kind == MESSAGE and content_id.number > published.last:
+            published.last, published.holder = content_id.number, peer.name
+        return owner
+
+    def on_checkpoint(self, peer, content_id):
+        owner = self.learn(peer, content_id)
+        if not owner:
             return
-        self.joined = self.joined or now
-        if now - self.joined > NEWCOMER:  # perhaps all members are newcomers
-            self.newcomer = False
-        for topic, content in self.to_publish:
-            self.publish(topic, content.encode())
-        self.to_publish = []
-        self.repeat(time.monotonic())
-        was_silent, self.silent = self.silent, now - self.node.heard > 1
-        if not self.silent and (was_silent or self.newcomer and now - self.compared > 1):
-            self.compare(random.choice(others))
-        if self.pause and now >= self.tell_at:
-            following = min(others, key=lambda m: (m.hash < self.node.me.hash, m.hash))
-            chosen = random.choice(others)
-            self.tell([following] if chosen is following else [following, chosen])
-            self.pause = min(60.0, self.pause * 2)
-            self.tell_at = now + self.pause
-        for key, stream in self.streams.items():
-            if stream.next > stream.last:
-                continue
-            if self.silent:  # nobody could have sent it
-                stream.since, stream.asked = now, 0
-            elif now - stream.since > GIVE_UP:
-                print("missed", stream.name, flush=True)
-                there = (n for of, n in self.kept if of == key and n > stream.next and self.message_at(key, n))
-                stream.next = min(there, default=stream.last + 1)
-                stream.since, stream.asked = now, 0
-                self.advance(key, stream)
-            elif now - stream.since >= 0.03 + REPEAT * stream.asked:
-                self.ask(key, stream)
+        published = owner.published
+        is_newcomer = self.joined is None or time.monotonic() - self.joined < NEWCOMER
+        # PROTOCOL.md, Records and messages, rule 5. Once a message of the sender is delivered, gaps are filled instead.
+        if is_newcomer and published.next == 1 and content_id.number > 0:
+            self.skip_to(owner, content_id.number + 1)
+        published.checkpoint = max(published.checkpoint, content_id.number)
+
+    def on_request(self, peer, content_id, arrived):
+        owner = self.node.by_id(content_id)
+        content = self.kept.get(content_id, b"")
+        if owner and content_id.kind == RECORD and content_id.number <= owner.published.version:
+            if content_id.number < owner.published.version:
+                arrived = 0
+            content_id, content = owner.id(RECORD, owner.published.version), owner.published.record
+        for index in range(fragment_count(len(content))):
+            if not arrived >> index & 1:
+                self.send_fragment(peer, REQUESTED, content_id, content, index)
+
+    def on_fragment(self, peer, variant, content_id, length, index, data):
+        owner = self.learn(peer, content_id)
+        if not owner or content_id.kind == RECORD and content_id.number <= owner.published.version:
+            return
+        if content_id not in self.kept:
+            fragments, count = self.incomplete.pop(content_id, {}), fragment_count(length)
+            if index not in fragments:
+                fragments[index], owner.published.ticks = data, 0
+            if len(fragments) == count:
+                self.on_content(owner, content_id, b"".join(fragments[n] for n in range(count)))
+            else:
+                remember(self.incomplete, content_id, fragments)
+                if variant == NEW and count > 3:
+                    self.request(peer, content_id)
+        if content_id in self.kept and peer.name == owner.name:
+            self.send(peer, MESSAGE_ACK, varint(content_id.number))
+
+    def on_content(self, owner, content_id, content):
+        if content_id.kind == RECORD:
+            reader = Reader(content)
+            print("record", owner.name, reader.tags(), reader.many(reader.service), flush=True)
+            owner.published.record, owner.published.version = content, content_id.number
+        elif 1 <= content[0] <= min(128, len(content) - 1):
+            remember(self.kept, content_id, content)
+            self.deliver(owner)
+
+    def deliver(self, owner):
+        """Prints the messages that follow without a gap."""
+        while content := self.kept.get(owner.id(MESSAGE, owner.published.next)):
+            owner.published.next += 1
+            topic, data = content[1:1 + content[0]], content[1 + content[0]:]
+            print("message", owner.name, repr(topic.decode(errors="replace")), repr(data.decode(errors="replace")),
+                  flush=True)
+
+    def skip_to(self, owner, number):
+        print("missed", flush=True)
+        owner.published.next = number
+        self.deliver(owner)
+
+    # ------------------------------------------------------------ requesting
+
+    def request(self, member, content_id):
+        arrived = sum(1 << index for index in self.incomplete.get(content_id, ()))
+        self.send(member, REQUEST, content_id.encode() + varint(arrived))
+
+    def request_missing(self, owner, others):
+        """Asks the member that knew of the content, the owner and a random member in turn."""
+        published = owner.published
+        numbers = range(published.next, published.last + 1)[:MAX_REQUESTS]
+        missing = [owner.id(MESSAGE, n) for n in numbers if owner.id(MESSAGE, n) not in self.kept]
+        if owner.up and published.offered > published.version:
+            missing.append(owner.id(RECORD, published.offered))
+        if not missing:
+            return
+        if published.ticks == REQUEST_TICKS:
+            return self.give_up(owner)
+        name = (published.holder, owner.name, None)[published.ticks % 3]
+        member = next((m for m in others if m.name == name), None) or random.choice(others)
+        published.ticks += 1
+        for content_id in missing:
+            self.request(member, content_id)
+
+    def give_up(self, owner):
+        """Goes on with the next message that is here. Anti-entropy offers the record again."""
+        published = owner.published
+        published.offered, published.ticks = published.version, 0
+        if published.next <= published.last:
+            later = [i.number for i in self.kept if i == owner.id(MESSAGE, i.number) and i.number > published.next]
+            self.skip_to(owner, min(later, default=published.last + 1))
 
 
 # ---------------------------------------------------------------- the node
 
 class Node:
-    def __init__(self, name, cookie, cluster, bind, seed, debug=False, messages=()):
+    def __init__(self, name, cookie, cluster, bind, seed, debug, tags, messages):
         self.key, self.key_id = derive_key(cookie, cluster)
         self.seed, self.debug = seed, debug
         self.socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
@@ -742,17 +673,18 @@ class Node:
         self.socket.setblocking(False)
         self.me = Member(name, (self.socket.getsockname(), None), 0)
         self.start_session()
+        self.sent = 0                # the last sequence number
         self.members = {}            # by name, without this one
         self.windows = {}            # name -> session, highest sequence number, bits of those seen below it
         self.hello_tags = OrderedDict()  # of Hellos already answered
         self.secret = secrets.token_bytes(32)  # for challenges
         self.dials = {}              # nonce -> address, time, kind sent last
-        self.changed = self.compared = self.next_tick = self.heard = time.monotonic()
+        self.changed = self.compared = self.next_tick = time.monotonic()
         self.probed, self.token, self.probe_end = None, bytes(4), 0.0
         self.told_down = 0.0         # when a member that is down was last told so
         self.stopping = self.leaving = False
         self.acknowledged = set()    # who acknowledged Leaving
-        self.messages = Messages(self, messages)
+        self.transfers = Transfers(self, tags, messages)
 
     def log(self, *words):
         if self.debug:
@@ -761,7 +693,11 @@ class Node:
     def start_session(self, above=0):
         now = int(time.time() * 1000) << 22 | secrets.randbits(22)
         self.me.session = max(now, above + 1)
-        self.me.incarnation = self.sent = 0
+        self.me.incarnation = 0
+
+    def change_session(self):
+        self.start_session(self.me.session)
+        self.dial(self.seed)
 
     # ------------------------------------------------------------ sending
 
@@ -814,8 +750,10 @@ class Node:
     def all_up(self):
         return [self.me] + [m for m in self.members.values() if m.up]
 
-    def by_hash(self, name_hash):
-        return next((m for m in self.members.values() if m.hash == name_hash), None)
+    def by_id(self, content_id):
+        """Returns the owner of a record or message, which may be this member."""
+        members = [self.me, *self.members.values()]
+        return next((m for m in members if (m.hash, m.session) == content_id[:2]), None)
 
     def by_short_id(self, short_id):
         return next((m for m in self.members.values() if m.short_id == short_id), None)
@@ -832,9 +770,12 @@ class Node:
         if new.up and (restarted or not was_up):
             print("up", new.name, flush=True)
         new.since = time.monotonic()
-        if old and old.session == new.session:
-            new.version = old.version
-        if old is None or old.session != new.session or was_up != new.up:
+        same_session = old is not None and old.session == new.session
+        new.published = old.published if same_session else Published()
+        new.published.last = max(new.published.last, new.last)
+        if old and (restarted or was_up != new.up and new.status != LEFT):
+            print("missed", flush=True)
+        if not same_session or was_up != new.up:
             self.changed = new.since
         self.members[new.name] = new
 
@@ -865,8 +806,7 @@ class Node:
 
     def refute(self, incarnation):
         if incarnation >= LAST_INCARNATION:  # no member would believe this session
-            self.start_session(self.me.session)
-            self.dial(self.seed)
+            self.change_session()
         elif incarnation >= self.me.incarnation:
             self.me.incarnation = incarnation + 1
             print("refuted", self.me.incarnation, flush=True)
@@ -931,7 +871,6 @@ class Node:
             return self.log("rejected: not padded")
         if self.leaving and kind not in (LEAVING, LEAVING_ACK):
             return None
-        self.heard = time.monotonic()
         self.log("got", kind, name, body)
         self.handle(kind, peer, source, body)
         if digest is not None:
@@ -965,14 +904,14 @@ class Node:
                 self.refute(suspected)
             self.send(ECHO_REPLY, varint(token), peer.session, source)
         elif kind == LEAVING:
-            self.apply(replace(peer, status=LEFT), peer)
+            self.apply(replace(peer, status=LEFT, last=body), peer)
             self.send(LEAVING_ACK, b"", peer.session, source)
         elif kind == LEAVING_ACK:
             self.acknowledged.add(peer.name)
         elif kind == INTRODUCE:
             self.dial(body[1][0])
-        elif kind == MESSAGE and self.admit(peer):
-            self.messages.receive(peer, body)
+        elif kind == TRANSFER and self.admit(peer):
+            self.transfers.receive(peer, body)
         elif kind == SYNC:
             self.on_sync(peer, source, body)
 
@@ -1109,26 +1048,24 @@ class Node:
             self.token, self.probe_end = secrets.token_bytes(4), now + PROBE_PERIOD
         if self.probed:
             self.probe(self.probed)
+        self.transfers.tick()
 
     # ------------------------------------------------------------ anti-entropy
-
-    def up_rows(self):
-        return [(m.hash, m.session, m.version) for m in self.all_up()]
 
     def send_buckets(self, peer, source):
         self.compared = time.monotonic()
         salt = random.getrandbits(16)
-        self.send(SYNC, bytes([BUCKETS, 0]) + varint(salt) + short_digests(self.up_rows(), 0, salt)
+        self.send(SYNC, bytes([BUCKETS, 0]) + varint(salt) + short_digests(self.all_up(), 0, salt)
                   + varint(MAX_DATAGRAM), peer.session, source)
 
     def on_sync(self, peer, source, body):
         variant, content = body
         if variant == DIGEST:
-            if content != digest(self.up_rows()) and time.monotonic() - max(self.changed, self.compared) > 1:
+            if content != digest(self.all_up()) and time.monotonic() - max(self.changed, self.compared) > 1:
                 self.send_buckets(peer, source)
         elif variant == BUCKETS:
             fineness, salt, theirs = content
-            ours, length = short_digests(self.up_rows(), fineness, salt), 8 >> fineness
+            ours, length = short_digests(self.all_up(), fineness, salt), 8 >> fineness
             buckets = [0] * (1 << fineness)
             for n in range(64 << fineness):
                 if ours[n * length:][:length] != theirs[n * length:][:length]:
@@ -1136,16 +1073,18 @@ class Node:
             if any(buckets):
                 self.send_pages(peer, source, buckets, b"", END, True, self.rows(buckets, b"", END))
         elif variant == PAGE:
-            buckets, above, up_to, complete, more, updates = content
-            for update in updates:
+            buckets, above, up_to, complete, more, rows = content
+            for update, version, checkpoint in rows:
+                if update.name == self.me.name:
+                    continue
                 self.apply(update, peer)
-                known = self.members.get(update.name)
-                if known and known.session == update.session:
-                    known.version = max(known.version, update.version)
+                if update.up:
+                    self.transfers.learn(peer, update.id(RECORD, version))
+                    self.transfers.on_checkpoint(peer, update.id(MESSAGE, checkpoint))
             if complete:  # answer with what the page lacks
-                theirs = {u.name: (u.session, u.incarnation) for u in updates}
+                theirs = {row[0].name: row for row in rows}
                 lacking = [m for m in self.rows(buckets, above, up_to)
-                           if (m.session, m.incarnation) > theirs.get(m.name, (0, 0))]
+                           if m.name not in theirs or m.is_newer_than(*theirs[m.name])]
                 if lacking:
                     self.send_pages(peer, source, buckets, above, up_to, False, lacking)
             if more:
@@ -1169,15 +1108,13 @@ class Node:
         for n in range(16):
             page, size = 0, 0
             while page < len(rows) and size < 500:
-                size += len(rows[page].encode())
+                size += len(rows[page].row())
                 page += 1
             rest = rows[page:]
             end = rows[page - 1].hash if rest else up_to
             more = bool(rest) and complete and n == 15
-            payload = (words(buckets) + option(above or None) + end
-                       + bytes([complete, more]) + varint(page))
-            # This member keeps no records, so it has none to offer: version 0, length 0.
-            payload += b"".join(m.encode() + bytes(2) for m in rows[:page])
+            scope = words(buckets) + option(above or None) + end if complete else words([0]) + option(None) + bytes(16)
+            payload = scope + bytes([complete, more]) + varint(page) + b"".join(m.row() for m in rows[:page])
             self.send(SYNC, bytes([PAGE]) + payload, peer.session, source)
             if not rest:
                 break
@@ -1204,7 +1141,6 @@ class Node:
     def run(self):
         while not self.stopping:
             self.tick()
-            self.messages.tick()
             self.read(0.05)
         self.leave()
 
@@ -1217,7 +1153,7 @@ class Node:
                 again = time.monotonic() + 0.15
                 for member in others:
                     if member.name not in self.acknowledged:
-                        self.send(LEAVING, b"", member.session, member.endpoints[0])
+                        self.send_to(member, LEAVING, varint(self.me.published.last))
             self.read(0.02)
 
 
@@ -1235,6 +1171,8 @@ def main():
     parser.add_argument("--cluster", default="default")
     parser.add_argument("--bind", required=True, type=loopback, metavar="127.0.0.1:PORT")
     parser.add_argument("--connect", required=True, type=loopback, metavar="127.0.0.1:PORT")
+    parser.add_argument("--tag", nargs=2, action="append", default=[], metavar=("KEY", "VALUE"),
+                        help="publish a tag (repeatable)")
     parser.add_argument("--publish", nargs=2, action="append", default=[], metavar=("TOPIC", "TEXT"),
                         help="publish a message as soon as another member is up (repeatable)")
     parser.add_argument("--debug", action="store_true", help="tell on stderr what is received and rejected")
@@ -1242,7 +1180,7 @@ def main():
     if not NAME.fullmatch(options.name) or len(options.name) > 255:
         parser.error("the name must be NAME@HOST")
     node = Node(options.name, options.cookie, options.cluster, options.bind, options.connect, options.debug,
-                options.publish)
+                dict(options.tag), options.publish)
     signal.signal(signal.SIGTERM, node.stop)
     signal.signal(signal.SIGINT, node.stop)
     node.run()

@@ -4,10 +4,10 @@
 use std::process::Command;
 
 use rustix::process::Signal;
-use tempfile::TempDir;
+use serde_json::{Value, json};
 
-use crate::harness::cli::Follower;
-use crate::harness::{Agent, Loopback, Program, Spec, chisme, needs, until};
+use crate::harness::cli::{self, chisme_json};
+use crate::harness::{Agent, Loopback, Program, Spec, needs, until};
 
 const NAME: &str = "py@chisme.test";
 
@@ -18,13 +18,17 @@ fn start_member(bind: &str, seed: &str, more: &[&str]) -> Program {
     Program::start(python.args(["--bind", bind, "--connect", seed]).args(more))
 }
 
-/// Returns the status of the Python member in the view of an agent.
-fn state(agent: &Agent) -> String {
-    let members = agent.run(&["members", "--json"]).expect_success();
-    let members: serde_json::Value = serde_json::from_str(&members).expect("JSON");
+/// Returns the Python member as an agent sees it, or null if the agent does not know it.
+fn seen(agent: &Agent) -> Value {
+    let members = chisme_json(agent.dir(), &["members", "--json"]);
     let members = members.as_array().expect("a list");
-    let member = members.iter().find(|member| member["name"] == NAME);
-    member.and_then(|member| member["state"].as_str()).unwrap_or("unknown").to_owned()
+    members.iter().find(|member| member["name"] == NAME).cloned().unwrap_or_default()
+}
+
+/// Returns a text of more than three fragments. No two fragments are equal.
+fn long_text() -> String {
+    let numbers: Vec<_> = (0..1000).map(|number| number.to_string()).collect();
+    numbers.join("-")
 }
 
 #[test]
@@ -43,10 +47,10 @@ fn python_implementation_joins_real_agents() {
     python.expect("up n2@chisme.test");
 
     python.signal(Signal::STOP);
-    until("an agent suspects the stopped member", || state(&one) == "suspect");
+    until("an agent suspects the stopped member", || seen(&one)["state"] == "suspect");
     python.signal(Signal::CONT);
     python.expect("refuted ");
-    until("the suspicion is refuted", || state(&one) == "alive");
+    until("the suspicion is refuted", || seen(&one)["state"] == "alive");
     assert_eq!(one.count("down", NAME), 0);
 
     two.crash();
@@ -54,7 +58,28 @@ fn python_implementation_joins_real_agents() {
 
     python.signal(Signal::TERM);
     until("the member has left", || !one.view().contains(NAME));
-    assert_eq!(state(&one), "left");
+    assert_eq!(seen(&one)["state"], "left");
+}
+
+#[test]
+fn python_implementation_exchanges_records() {
+    if needs::tool("python3").is_none() {
+        return;
+    }
+    let loopback = Loopback::new();
+    let long = long_text();
+    let one = Spec::named("n1").no_seeds().bind(&loopback.at(1)).start_ready();
+    // This record is older than the join, so it arrives by anti-entropy.
+    one.run(&["services", "register", "web", "--port", "80", "--version", "2"]).expect_success();
+
+    let python = start_member(&loopback.at(2), &loopback.at(1), &["--tag", "note", &long]);
+    until("the agent has the record", || seen(&one)["tags"] == json!({ "note": long }));
+    python.expect("record n1@chisme.test {} [('web', '2', 80, 1, 1, {})]");
+
+    for value in ["short", &long] {
+        one.run(&["tags", "set", &format!("note={value}")]).expect_success();
+        python.expect(&format!("record n1@chisme.test {{'note': '{value}'}}"));
+    }
 }
 
 #[test]
@@ -63,20 +88,23 @@ fn python_implementation_exchanges_messages() {
         return;
     }
     let loopback = Loopback::new();
-    let dir = TempDir::new().expect("a runtime directory");
-    let one = Spec::named("n1").no_seeds().bind(&loopback.at(1));
-    let _one = one.runtime_dir(dir.path()).start_ready();
-    chisme(dir.path(), &["publish", "--latest", "notes", "latest"]).expect_success();
-    let mut lines = Follower::start(dir.path(), &["subscribe", "notes", "--json"]);
-    lines.expect(&["\"data\":\"latest\""]);
+    let long = long_text();
+    let one = Spec::named("n1").no_seeds().bind(&loopback.at(1)).start_ready();
+    let subscriber = cli::start(one.dir(), &["subscribe", "notes", "--json"]);
+    until("the subscriber is connected", || {
+        one.run(&["publish", "notes", "ready"]).expect_success();
+        subscriber.lines().iter().any(|line| line.contains("\"data\":\"ready\""))
+    });
 
-    let publish = ["--publish", "notes", "from Python"];
+    let publish = ["--publish", "notes", "short", "--publish", "notes", &long];
     let python = start_member(&loopback.at(2), &loopback.at(1), &publish);
-    lines.expect(&["\"message\"", NAME, "\"data\":\"from Python\""]);
-    python.expect("message n1@chisme.test 'notes' 'latest'");
+    for data in ["short", &long] {
+        let line = subscriber.expect(&format!("\"data\":\"{data}\""));
+        assert!(line.contains(NAME), "{line}");
+    }
 
-    for data in ["short", &"long ".repeat(1000)] {
-        chisme(dir.path(), &["publish", "notes", data]).expect_success();
+    for data in ["short", &long] {
+        one.run(&["publish", "notes", data]).expect_success();
         python.expect(&format!("message n1@chisme.test 'notes' '{data}'"));
     }
 }

@@ -95,8 +95,8 @@ async fn run_client_command(command: Command, target: &Target) -> anyhow::Result
         Command::Members { json } => members::members(&agent, json).await,
         Command::Watch => watch::watch(&agent).await,
         Command::Events { json } => events::events(&agent, json).await,
-        Command::Publish { latest, topic, data } => {
-            messages::publish(&agent, &topic, PublishRequest { data, latest }).await
+        Command::Publish { topic, data } => {
+            messages::publish(&agent, &topic, PublishRequest { data }).await
         }
         Command::Subscribe(args) => messages::subscribe(&agent, &args).await,
         Command::Ping { name } => ping::ping(&agent, &name).await,

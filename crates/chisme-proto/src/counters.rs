@@ -117,24 +117,20 @@ counters! {
     sync_limited,
     /// Versions of its record that this node published.
     records_published,
-    /// Records and parts of records that were not: too old, of no member, not wanted or malformed.
-    records_refused,
-    /// Fragments of records that a rate limit kept back.
-    record_fragments_limited,
-    /// Records that were asked for in vain, or not asked for because too many were.
-    record_fetches_dropped,
+    /// Records and messages that were dropped: malformed, or from a process that is no member.
+    transfers_refused,
+    /// Datagrams with requests for records and messages, or with answers, that a rate limit kept back.
+    transfers_limited,
+    /// Records and messages that were requested in vain, or not requested because too many were.
+    fetches_dropped,
+    /// Fragments and checkpoints that were not broadcast because too many waited. Members request them later.
+    broadcasts_dropped,
     /// Messages that this node has published.
     messages_published,
     /// Messages of others that have arrived, each counted once.
     messages_received,
-    /// Copies of messages that had arrived before.
-    messages_doubled,
-    /// Times that readers were told that messages of a member are missing.
+    /// Times that readers were told that messages may be missing.
     messages_missed,
-    /// Messages and numbers that no member can have sent, or of no member.
-    messages_refused,
-    /// Answers about messages that a rate limit kept back.
-    messages_limited,
     /// Outputs dropped because the driver did not drain them.
     outputs_dropped,
 }

@@ -127,6 +127,11 @@ impl<K: Ord> OncePer<K> {
         self.last.get(key).is_some_and(|&last| now - last < self.period)
     }
 
+    /// Returns whether the key was let through, and is still remembered.
+    pub(crate) fn contains(&self, key: &K) -> bool {
+        self.last.contains_key(key)
+    }
+
     /// Returns whether the key may pass now, and remembers it if so.
     pub(crate) fn allow(&mut self, key: K, now: Instant) -> bool {
         if self.is_recent(&key, now) {

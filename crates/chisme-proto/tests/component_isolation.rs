@@ -6,7 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The module of each component. `join::leave` and `join::reconnect` are no part of `join`.
-const COMPONENTS: [&str; 16] = [
+const COMPONENTS: [&str; 17] = [
     "detector::lifelines",
     "detector::quorum",
     "detector::schedule",
@@ -14,6 +14,7 @@ const COMPONENTS: [&str; 16] = [
     "detector::verifier",
     "gossip::anti_entropy",
     "gossip::broadcast",
+    "gossip::transfer",
     "join",
     "join::leave",
     "join::reconnect",

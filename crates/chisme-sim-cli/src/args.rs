@@ -140,7 +140,7 @@ pub(crate) struct RunArgs {
     /// The seeds, both ends included. [default: those of the scenario]
     #[arg(long, value_name = "FROM..TO", value_parser = seeds)]
     pub(crate) seeds: Option<(u64, u64)>,
-    /// The number of threads. If there are enough, a run of 2,000 nodes or more uses two. [default: one per processor]
+    /// The number of threads. [default: one per processor]
     #[arg(long, value_name = "N", value_parser = jobs)]
     pub(crate) jobs: Option<NonZero<usize>>,
     #[command(flatten)]

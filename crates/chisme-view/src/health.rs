@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chisme_proto::{Connectivity, Instant, MemberState};
+use chisme_proto::{Connectivity, Instant, MemberState, NodeState};
 
 use crate::Snapshot;
 
@@ -22,10 +22,10 @@ pub struct Health {
     pub suspected: usize,
     /// How many members are down. The node forgets them after some time.
     pub down: usize,
-    /// Whether another member has answered this node since its start.
-    pub has_joined: bool,
-    /// Whether members are missing and nobody answers this node: perhaps it is the one that is cut off.
-    pub is_cut_off: bool,
+    /// What the node knows of its cluster: `joining`, `first`, `joined` or `cut_off`.
+    #[cfg_attr(feature = "serde", serde(with = "by_name"))]
+    #[cfg_attr(feature = "utoipa", schema(value_type = String))]
+    pub state: NodeState,
     /// Whether another node has refused this one, for example because its name is taken, and none has let it in.
     pub is_refused: bool,
 }
@@ -39,8 +39,7 @@ impl Health {
             alive: snapshot.alive(),
             suspected: snapshot.live() - snapshot.alive(),
             down: departed.filter(|member| member.state == MemberState::Down).count(),
-            has_joined: reach.has_joined,
-            is_cut_off: reach.is_cut_off,
+            state: reach.state,
             is_refused: reach.is_refused,
         }
     }
@@ -66,5 +65,25 @@ mod millis {
         deserializer: D,
     ) -> Result<Option<Duration>, D::Error> {
         Ok(Option::<u64>::deserialize(deserializer)?.map(Duration::from_millis))
+    }
+}
+
+/// Writes a state as its name.
+#[cfg(feature = "serde")]
+mod by_name {
+    use chisme_proto::NodeState;
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    pub(super) fn serialize<S: Serializer>(
+        state: &NodeState,
+        serializer: S,
+    ) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(state.as_str())
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(
+        deserializer: D,
+    ) -> Result<NodeState, D::Error> {
+        String::deserialize(deserializer)?.parse().map_err(serde::de::Error::custom)
     }
 }

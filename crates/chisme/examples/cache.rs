@@ -1,5 +1,6 @@
-//! A cache on several nodes, in front of a store that all of them read and write. It is never wrong for long: a node that
-//! changes a value tells the others by a message, and a node that has missed messages clears its cache.
+//! A cache on several nodes, in front of a store that all of them read and write. A node that
+//! changes a value tells the others by a message, and a node that may have missed messages clears its cache.
+//! While a partition lasts, a cache may be stale.
 //!
 //! Run it in three terminals, and stop one of them with Ctrl-Z for twenty seconds. Then it catches up.
 //!
@@ -83,8 +84,8 @@ async fn main() -> anyhow::Result<()> {
             () = &mut asked_to_end => break,
             Some(change) = changes.next() => match change {
                 Received::Message(message) => _ = cache.remove(&*message.text()),
-                Received::Missed { from } => {
-                    println!("{name} clears its cache: messages of {from} are missing");
+                Received::Missed => {
+                    println!("{name} clears its cache: messages may be missing");
                     cache.clear();
                 }
             },

@@ -64,7 +64,7 @@ async fn main() -> anyhow::Result<()> {
             while let Some(received) = messages.next().await {
                 let text = match received {
                     Received::Message(message) => Some(message.text().into_owned()),
-                    Received::Missed { .. } => None,
+                    Received::Missed => None,
                 };
                 _ = sender.send((text, Instant::now()));
             }

@@ -57,10 +57,10 @@ pub use chisme_proto as proto;
 pub use chisme_proto::{
     ClusterName, ContactReport, ContactResult, Cookie, CookieError, Counters, DEFAULT_PORT,
     Detector, DownCause, DownReason, Encryption, Endpoints, IpNet, KeyId, KeyReport,
-    MAX_ACCEPTED_KEYS, MAX_RECORD_BYTES, MemberKeys, MemberState, Message, MessageKind, NameError,
-    NameKind, NodeName, NodeStatus, PORT_SPAN, Preset, Received, Record, RecordEdit, RecordError,
-    Refusal, Rejection, SeedCadence, Service, ServiceStatus, Session, Sibling, StopReason,
-    VersionRange,
+    MAX_ACCEPTED_KEYS, MAX_RECORD_BYTES, MemberKeys, MemberState, Message, NameError, NameKind,
+    NodeName, NodeState, NodeStatus, PORT_SPAN, Preset, PublishError, Received, Record, RecordEdit,
+    RecordError, Refusal, Rejection, SeedCadence, Service, ServiceStatus, Session, Sibling,
+    StopReason, VersionRange,
 };
 #[cfg(feature = "serde")]
 pub use chisme_view::json;
@@ -69,7 +69,7 @@ pub use cluster::builder::{Builder, StartError};
 pub use cluster::event_stream::Events;
 pub use cluster::handle::{Cluster, ConnectError, ConnectReport, PingError, Stopped, WaitError};
 pub use cluster::keys::KeyError;
-pub use cluster::messages::{Messages, PublishError};
+pub use cluster::messages::Messages;
 pub use cluster::quorum::Majority;
 pub use cluster::record::ChangeError;
 pub use cluster::registration::Registration;

@@ -1,20 +1,22 @@
-"""What became of each confirmed message at each node."""
+"""What became of each confirmed message at each reader."""
 
+from bisect import bisect_left
 from collections.abc import Iterator
 from dataclasses import dataclass
+from itertools import product
 
-from history.entries import CACHE, Missed, Reader, Received
+from history.entries import CACHE, Connection, Reader, Received
 from history.index import NEVER, History, Message
 
 
 @dataclass(frozen=True)
 class Delivery:
-    """The fate of one message at the steady reader of one node."""
+    """The fate of one message at one reader."""
 
     message: Message
-    node: int
+    reader: Reader
     received: float
-    # The first `missed` after the message was sent. A cache is cleared then, whoever is named.
+    # The first `missed` after the publish request began.
     missed: float
 
     @property
@@ -23,20 +25,22 @@ class Delivery:
 
 
 def deliveries(history: History, since: float, until: float) -> Iterator[Delivery]:
-    """Yields the deliveries of the confirmed ordinary messages that were sent in this period."""
+    """Yields the deliveries of the confirmed messages that were sent in this period.
+
+    All readers subscribe before the first message, and outlive their agents.
+    """
     messages = []
     for message in history.messages.values():
-        if message.topic == CACHE and message.confirmed and since <= message.sent <= until:
+        if message.confirmed and since <= message.sent <= until:
             messages.append(message)
 
-    for node in history.nodes:
+    for node, connection in product(history.nodes, Connection):
+        reader = Reader(node, CACHE, connection)
         received: dict[str, float] = {}
-        missed = []
-        for entry in history.seen_by(Reader(node, CACHE)):
+        for entry in history.seen_by(reader):
             if isinstance(entry, Received):
                 received.setdefault(entry.message, entry.time)
-            elif isinstance(entry, Missed) and entry.time >= since:
-                missed.append(entry.time)
+        missed = [*history.missed_at(reader), NEVER]
         for message in messages:
-            first_missed = next((time for time in missed if time >= message.sent), NEVER)
-            yield Delivery(message, node, received.get(message.name, NEVER), first_missed)
+            first_missed = missed[bisect_left(missed, message.sent)]
+            yield Delivery(message, reader, received.get(message.name, NEVER), first_missed)

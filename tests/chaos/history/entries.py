@@ -5,9 +5,9 @@ from enum import Enum
 
 from history.state import ClusterState, Record
 
-# The topic of ordinary messages, and the topics of latest messages.
+# The topic of all messages, and a topic whose readers must get none of them.
 CACHE = "cache"
-SETTINGS = ("set-a", "set-b")
+UNUSED = "unused"
 # Stands for the stream of membership events where a topic is expected.
 EVENTS = "events"
 
@@ -60,6 +60,21 @@ class Reader:
     node: int
     topic: str
     connection: Connection = Connection.STEADY
+
+    def describe(self) -> str:
+        return f"the {self.connection.value} reader of n{self.node}"
+
+
+class Outcome(Enum):
+    """How a publish request ended."""
+
+    CONFIRMED = "confirmed"
+    NOT_SENT = "not_sent"
+    MAYBE_DELIVERED = "maybe_delivered"
+    # An error response that does not say whether the message may have been delivered.
+    OTHER_ERROR = "other_error"
+    # The connection failed, so the message may have been delivered.
+    NO_ANSWER = "no_answer"
 
 
 @dataclass(frozen=True)
@@ -169,7 +184,7 @@ class Rotated(Entry):
 
 @dataclass(frozen=True)
 class Publishing(Entry):
-    """A client is about to publish. Each process publishes one message of a topic at a time."""
+    """A client is about to publish. Each node publishes one message at a time."""
 
     process: Process
     topic: str
@@ -181,8 +196,9 @@ class Publishing(Entry):
 @dataclass(frozen=True)
 class Published(Entry):
     message: str
-    # If it is not confirmed, the message may or may not have been sent.
-    confirmed: bool
+    outcome: Outcome
+    # Empty if the message is confirmed.
+    error: str
 
 
 @dataclass(frozen=True)
@@ -203,8 +219,7 @@ class Received(ReaderEntry):
 
 @dataclass(frozen=True)
 class Missed(ReaderEntry):
-    # None if messages of any sender may be missing.
-    sender: int | None
+    """Messages of any sender may be missing."""
 
 
 @dataclass(frozen=True)

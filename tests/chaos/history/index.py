@@ -3,7 +3,8 @@
 import math
 from collections import defaultdict
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass
+from itertools import groupby
 from typing import TypeVar
 
 from history.entries import (
@@ -12,12 +13,13 @@ from history.entries import (
     Entry,
     Fault,
     MemberEvent,
+    Missed,
+    Outcome,
     Process,
     Published,
     Publishing,
     Reader,
     ReaderEntry,
-    Received,
     RoundBegan,
     RunBegan,
     Snapshot,
@@ -47,7 +49,7 @@ class Round:
         return self.start <= time <= self.end
 
     def describe(self) -> str:
-        return "+".join(sorted({fault.value for fault in self.faults}))
+        return "+".join(sorted({fault.value for fault in self.faults})) or "no fault"
 
 
 @dataclass
@@ -61,9 +63,11 @@ class Message:
     sent: float
     # When the publish request returned, with or without a confirmation.
     returned: float = NEVER
-    confirmed: bool = False
-    # The sender, and each process that delivered the message to a reader.
-    holders: set[Process] = field(default_factory=set)
+    outcome: Outcome = Outcome.NO_ANSWER
+
+    @property
+    def confirmed(self) -> bool:
+        return self.outcome is Outcome.CONFIRMED
 
 
 class History:
@@ -98,6 +102,11 @@ class History:
     def seen_by(self, reader: Reader) -> list[ReaderEntry]:
         return self._by_reader.get(reader, [])
 
+    def seen_by_run(self, reader: Reader) -> list[list[ReaderEntry]]:
+        """Returns what the reader got from each run of its agent."""
+        runs = groupby(self.seen_by(reader), key=lambda entry: entry.run)
+        return [list(entries) for _, entries in runs]
+
     def single_fault_rounds(self, *faults: Fault) -> list[Round]:
         """Returns the rounds that had exactly one fault, which is among `faults`."""
         single = [round_ for round_ in self.rounds if len(round_.faults) == 1]
@@ -109,14 +118,6 @@ class History:
 
     def started(self, process: Process) -> float:
         return self._started[process]
-
-    def joined(self, process: Process) -> float:
-        """Returns when the process first reported another member."""
-        for entry in self.seen_by(Reader(process.node, EVENTS)):
-            if entry.run == process.run and isinstance(entry, Snapshot | MemberEvent):
-                if entry.members_up > 1:
-                    return entry.time
-        return NEVER
 
     def stopped(self, process: Process) -> float:
         return self._stopped.get(process, NEVER)
@@ -146,6 +147,23 @@ class History:
                     up.discard(peer)
         return up - {node}
 
+    def processes_met(self, process: Process, time: float) -> set[Process]:
+        """Returns the other processes that this one had reported as up by that time."""
+        met: set[Process] = set()
+        for entry in self.seen_by(Reader(process.node, EVENTS)):
+            if entry.run != process.run or entry.time > time:
+                continue
+            match entry:
+                case Snapshot():
+                    met.update(self.process_at(peer, entry.time) for peer in entry.up)
+                case MemberEvent(kind="up", peer=int(peer)):
+                    met.add(self.process_at(peer, entry.time))
+        return met - {process}
+
+    def missed_at(self, reader: Reader) -> list[float]:
+        """Returns the times at which the reader got `missed`."""
+        return [entry.time for entry in self.seen_by(reader) if isinstance(entry, Missed)]
+
     def _find_rounds(self) -> list[Round]:
         rounds = []
         for began in self.all(RoundBegan):
@@ -158,12 +176,8 @@ class History:
         messages = {}
         for sent in self.all(Publishing):
             message = Message(sent.message, sent.topic, sent.process, sent.checksum, sent.time)
-            message.holders.add(sent.process)
             messages[message.name] = message
         for answer in self.all(Published):
             messages[answer.message].returned = answer.time
-            messages[answer.message].confirmed = answer.confirmed
-        for received in self.all(Received):
-            if received.message in messages:
-                messages[received.message].holders.add(Process(received.reader.node, received.run))
+            messages[answer.message].outcome = answer.outcome
         return messages

@@ -47,8 +47,8 @@ class AgentState:
     members: list[Member]
     # The sorted addresses of the service `web`. None if the DNS server did not answer.
     dns: list[str] | None
-    # The message that a new subscriber gets first, for each topic that has one.
-    latest: dict[str, str]
+    # From `/v1/health`: "joining", "first", "joined" or "cut_off". None without an answer.
+    state: str | None
     # None if the agent did not answer.
     keys: Keys | None
 
@@ -68,13 +68,7 @@ class ClusterState:
         return self.view_mismatch() is None
 
     def is_converged(self) -> bool:
-        mismatches = [
-            self.view_mismatch(),
-            self.record_mismatch(),
-            self.dns_mismatch(),
-            self.latest_mismatch(),
-        ]
-        return not any(mismatches)
+        return not any([self.view_mismatch(), self.record_mismatch(), self.dns_mismatch()])
 
     def view_mismatch(self) -> str | None:
         for agent in self.agents:
@@ -89,6 +83,8 @@ class ClusterState:
                     return f"n{agent.node} sees n{member.node} {member.state} at {member.address}"
             if seen:
                 return f"n{agent.node} sees n{min(seen)}, which does not exist"
+            if agent.state != "joined":
+                return f"n{agent.node} sees all members, but its state is {agent.state}"
         return None
 
     def record_mismatch(self) -> str | None:
@@ -103,13 +99,6 @@ class ClusterState:
         for agent in self.agents:
             if agent.dns != self.expected_dns:
                 return f"n{agent.node} answers {agent.dns} instead of {self.expected_dns}"
-        return None
-
-    def latest_mismatch(self) -> str | None:
-        first = self.agents[0]
-        for agent in self.agents:
-            if agent.latest != first.latest:
-                return f"n{agent.node} has {agent.latest}, and n{first.node} has {first.latest}"
         return None
 
     def keys(self) -> dict[int, Keys]:

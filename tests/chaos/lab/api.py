@@ -20,6 +20,18 @@ class RequestFailed(Exception):
     """The agent did not answer with status 200. The request may still have had its effect."""
 
 
+class ErrorResponse(RequestFailed):
+    """The agent answered with another status."""
+
+    def __init__(self, status: int, body: bytes) -> None:
+        self.status = status
+        try:
+            self.reason: str = json.loads(body)["error"]
+        except (ValueError, KeyError):
+            self.reason = body.decode(errors="replace")
+        super().__init__(f"status {status}: {self.reason}")
+
+
 @dataclass(frozen=True)
 class ServerSentEvent:
     id: str | None
@@ -66,7 +78,7 @@ class Api:
                 head = await reader.readuntil(b"\r\n\r\n")
                 status = int(head.split()[1])
                 if status != 200:
-                    raise RequestFailed(f"status {status}")
+                    raise ErrorResponse(status, await reader.read())
                 yield reader
             finally:
                 writer.close()

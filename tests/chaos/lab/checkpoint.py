@@ -7,11 +7,11 @@ from collections.abc import Callable
 from signal import SIGKILL, SIGTERM
 
 from history.deliveries import deliveries
-from history.entries import SETTINGS, Checkpoint, Healed, Repairing
+from history.entries import Checkpoint, Healed, Repairing, Stopped
 from history.index import NEVER, History
 from history.state import AgentState, ClusterState, Keys, Member
 from lab import dns
-from lab.api import RequestFailed, checksum, message_name, node_number, parse_record
+from lab.api import RequestFailed, checksum, node_number, parse_record
 from lab.cluster import Cluster
 from lab.host import AGENT_PORT, DNS_PORT, Host
 
@@ -19,10 +19,12 @@ from lab.host import AGENT_PORT, DNS_PORT, Host
 # then the remaining messages arrive.
 CONVERGENCE_TIMEOUT = 60
 DELIVERY_TIMEOUT = 25
+# How long the lab waits for a message although its reader has got `missed`.
+CATCH_UP_TIMEOUT = 10
 # Agents that reject each other's keys cannot converge, so the lab gives up sooner.
 LOCKOUT_TIMEOUT = 10
-# A new agent is a newcomer for up to 10 s (PROTOCOL.md, Messages), and the single-fault promises
-# are about a cluster at rest.
+# The single-fault promises are about a cluster at rest. A join or a departure may cause `missed`
+# for up to 11 s (PROTOCOL.md, Records and messages).
 WARM_UP = 12
 # Writes also happen while the cluster heals.
 WRITING_AFTER_HEALING = 1
@@ -111,16 +113,24 @@ async def _observe_until(
 
 
 async def _await_deliveries(cluster: Cluster, round_start: float) -> None:
-    """Waits until each reader has each message of the round, or a `missed`."""
+    """Waits until each reader has each message of the round, or a `missed`.
+
+    If no agent has stopped, the messages may still follow the `missed`, so it waits for them too.
+    """
     recorder = cluster.recorder
-    deadline = recorder.now() + DELIVERY_TIMEOUT
+    began = recorder.now()
     # The readers need a moment to get what their agents have just reported.
     await asyncio.sleep(1)
-    while recorder.now() < deadline:
-        of_round = deliveries(History(recorder.entries), round_start, NEVER)
-        if all(delivery.settled < NEVER for delivery in of_round):
+    while recorder.now() < began + DELIVERY_TIMEOUT:
+        history = History(recorder.entries)
+        of_round = list(deliveries(history, round_start, NEVER))
+        if all(delivery.received < NEVER for delivery in of_round):
             return
-        await asyncio.sleep(3)
+        has_stopped = any(entry.time > round_start for entry in history.all(Stopped))
+        if has_stopped or recorder.now() > began + CATCH_UP_TIMEOUT:
+            if all(delivery.settled < NEVER for delivery in of_round):
+                return
+        await asyncio.sleep(2)
 
 
 async def _observe(cluster: Cluster) -> ClusterState:
@@ -140,10 +150,11 @@ async def _observe_agent(cluster: Cluster, host: Host) -> AgentState:
     answer = await asyncio.to_thread(dns.resolve, address, DNS_PORT, "web.service.chisme.internal")
     try:
         members = await _members(host)
-        return AgentState(host.node, members, answer, await _latest(host), await _keys(host))
+        health = await host.api.request("GET", "/v1/health")
+        return AgentState(host.node, members, answer, health["state"], await _keys(host))
     except RequestFailed as error:
         print(f"{cluster.recorder.now():6.0f} s  n{host.node} does not answer: {error}", flush=True)
-        return AgentState(host.node, members=[], dns=answer, latest={}, keys=None)
+        return AgentState(host.node, members=[], dns=answer, state=None, keys=None)
 
 
 async def _members(host: Host) -> list[Member]:
@@ -153,17 +164,6 @@ async def _members(host: Host) -> list[Member]:
             node = node_number(member["name"])
             members.append(Member(node, member["state"], member["addrs"][0], parse_record(member)))
     return sorted(members, key=lambda member: member.node)
-
-
-async def _latest(host: Host) -> dict[str, str]:
-    latest = {}
-    for topic in SETTINGS:
-        async with host.api.follow(f"/v1/messages/{topic}") as stream:
-            first = await stream.next()
-        # Without a latest message, the first event only carries an id.
-        if first.data is not None and first.data["event"] == "message":
-            latest[topic] = message_name(first.data["data"])
-    return latest
 
 
 async def _keys(host: Host) -> Keys:

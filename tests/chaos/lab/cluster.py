@@ -3,7 +3,7 @@
 import random
 import secrets
 
-from history.entries import CACHE, EVENTS, SETTINGS, Connection, Led, Reader
+from history.entries import CACHE, EVENTS, UNUSED, Connection, Led, Reader
 from lab import clock
 from lab.host import Host
 from lab.leaders import find_terms
@@ -56,7 +56,7 @@ def fork(rng: random.Random) -> random.Random:
 
 
 def _readers(node: int) -> list[Reader]:
-    readers = [Reader(node, topic) for topic in SETTINGS]
+    readers = [Reader(node, UNUSED)]
     for topic in (EVENTS, CACHE):
         readers += [Reader(node, topic, connection) for connection in Connection]
     return readers

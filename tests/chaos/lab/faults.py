@@ -1,7 +1,7 @@
 """The faults. Each one ends by itself.
 
 In a single-fault round, a fault stays within the limits for which the guides promise that no
-member is reported down and no message is lost. In a mixed round it goes beyond them.
+member is reported down. In a mixed round it goes beyond them.
 """
 
 import asyncio

@@ -62,14 +62,10 @@ class Follower:
                 sender = node_number(data["from"])
                 return Received(*origin, sender, message_name(text), checksum(text))
             case "missed":
-                return Missed(*origin, _optional_node(data.get("from")))
+                return Missed(*origin)
             case "snapshot":
                 up = [node_number(name) for name in data["detail"].split()]
                 return Snapshot(*origin, up, members_up=data["n"])
             case kind:
-                peer = _optional_node(data.get("peer"))
+                peer = node_number(data["peer"]) if data.get("peer") else None
                 return MemberEvent(*origin, kind, peer, members_up=data["n"])
-
-
-def _optional_node(name: str | None) -> int | None:
-    return node_number(name) if name else None

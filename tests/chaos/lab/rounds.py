@@ -8,7 +8,7 @@ import random
 from signal import SIGKILL
 
 from history.entries import Fault, RoundBegan, RunBegan
-from lab.checkpoint import checkpoint, repair, warm_up
+from lab.checkpoint import WARM_UP, checkpoint, repair, warm_up
 from lab.cluster import Cluster, fork
 from lab.faults import RECIPES, Context
 from lab.options import Options
@@ -16,6 +16,9 @@ from lab.options import Options
 # Mean pauses between the messages of one sender, in seconds. Rare senders matter most, because
 # no later message reveals that one of theirs is missing.
 MESSAGE_PAUSES = [0.3, 2, 15, 15, 60]
+# The length of the first round, which has no fault, and its mean pause between messages.
+FAULTLESS_SECONDS = 8
+FAULTLESS_MESSAGE_PAUSE = 0.3
 # Several times the longest round. Only a process that hangs makes a round take so long.
 ROUND_TIMEOUT = 600
 
@@ -38,6 +41,7 @@ async def run_rounds(options: Options) -> None:
 async def _play(cluster: Cluster, options: Options, rng: random.Random) -> None:
     await asyncio.wait_for(cluster.start(), ROUND_TIMEOUT)
     await asyncio.wait_for(warm_up(cluster), ROUND_TIMEOUT)
+    await asyncio.wait_for(_play_faultless_round(cluster), ROUND_TIMEOUT)
     while True:
         await asyncio.wait_for(_play_round(cluster, options, fork(rng)), ROUND_TIMEOUT)
         if cluster.recorder.now() >= options.seconds:
@@ -46,11 +50,21 @@ async def _play(cluster: Cluster, options: Options, rng: random.Random) -> None:
     cluster.record_logs()
 
 
+async def _play_faultless_round(cluster: Cluster) -> None:
+    start = _begin_round(cluster, faults=[])
+    for writer in cluster.writers:
+        writer.message_pause = FAULTLESS_MESSAGE_PAUSE
+        writer.resume()
+    await asyncio.sleep(FAULTLESS_SECONDS)
+    await checkpoint(cluster, start)
+
+
 async def _play_round(cluster: Cluster, options: Options, rng: random.Random) -> None:
     faults = _choose_faults(options, rng)
-    start = cluster.recorder.now()
-    cluster.recorder.add(RoundBegan(start, faults))
-    print(f"{start:6.0f} s  {', '.join(fault.value for fault in faults)}", flush=True)
+    if set(faults) == {Fault.LEAVE}:
+        # Graceful restarts must cause no `missed`, so those of the last round have to come first.
+        await asyncio.sleep(WARM_UP)
+    start = _begin_round(cluster, faults)
     for writer in cluster.writers:
         writer.message_pause = rng.choice(MESSAGE_PAUSES)
         writer.resume()
@@ -67,6 +81,14 @@ async def _play_round(cluster: Cluster, options: Options, rng: random.Random) ->
 
     reached = await checkpoint(cluster, start)
     await repair(cluster, reached.state)
+
+
+def _begin_round(cluster: Cluster, faults: list[Fault]) -> float:
+    start = cluster.recorder.now()
+    cluster.recorder.add(RoundBegan(start, faults))
+    names = ", ".join(fault.value for fault in faults)
+    print(f"{start:6.0f} s  {names or 'no fault'}", flush=True)
+    return start
 
 
 def _choose_faults(options: Options, rng: random.Random) -> list[Fault]:

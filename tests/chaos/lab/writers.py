@@ -9,14 +9,13 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from typing import Any
 
-from history.entries import CACHE, SETTINGS, Published, Publishing, RecordRead
+from history.entries import CACHE, Outcome, Published, Publishing, RecordRead
 from history.state import Record, Service
-from lab.api import RequestFailed, abbreviate, checksum, parse_record
+from lab.api import ErrorResponse, RequestFailed, abbreviate, checksum, parse_record
 from lab.host import POLL_SECONDS, Host
 from lab.recorder import Recorder
 
-# Mean pauses between two requests, in seconds.
-LATEST_PAUSE = 40
+# The mean pause between two changes of the record, in seconds.
 RECORD_PAUSE = 5
 # Message sizes in bytes, and their weights. The larger messages need several datagrams.
 MESSAGE_SIZES = {0: 90, 900: 6, 3000: 3, 16000: 1}
@@ -38,7 +37,7 @@ class Writer:
 
     def __init__(self, host: Host, recorder: Recorder, rng: random.Random) -> None:
         self.host = host
-        # The mean pause between two ordinary messages, in seconds. Each round sets it.
+        # The mean pause between two messages, in seconds. Each round sets it.
         self.message_pause = 1.0
         # What the agent has confirmed.
         self.record = Record(tags={}, web=None)
@@ -54,7 +53,7 @@ class Writer:
         self._verified_run = 1
 
     async def run(self) -> None:
-        await asyncio.gather(self._publish_messages(), self._publish_latest(), self._edit_record())
+        await asyncio.gather(self._publish_messages(), self._edit_record())
 
     def resume(self) -> None:
         self._is_paused = False
@@ -85,25 +84,19 @@ class Writer:
         while True:
             async with self._turn(lambda: self.message_pause):
                 (size,) = self._rng.choices(list(MESSAGE_SIZES), list(MESSAGE_SIZES.values()))
-                await self._publish(CACHE, size)
+                await self._publish(size)
 
-    async def _publish_latest(self) -> None:
-        while True:
-            async with self._turn(lambda: LATEST_PAUSE):
-                await self._publish(self._rng.choice(SETTINGS), self._rng.choice([0, 800]))
-
-    async def _publish(self, topic: str, size: int) -> None:
+    async def _publish(self, size: int) -> None:
         process = self.host.process
         name = f"{process.node}.{process.run}.{next(self._numbers)}"
         data = f"{name} {self._rng.randbytes(size // 2).hex()}"
-        body = {"data": data, "latest": topic in SETTINGS}
-        self._recorder.add(Publishing(self._recorder.now(), process, topic, name, checksum(data)))
+        self._recorder.add(Publishing(self._recorder.now(), process, CACHE, name, checksum(data)))
         try:
-            await self.host.api.request("POST", f"/v1/messages/{topic}", body)
-            confirmed = True
-        except RequestFailed:
-            confirmed = False
-        self._recorder.add(Published(self._recorder.now(), name, confirmed))
+            await self.host.api.request("POST", f"/v1/messages/{CACHE}", {"data": data})
+        except RequestFailed as error:
+            self._recorder.add(Published(self._recorder.now(), name, outcome_of(error), str(error)))
+        else:
+            self._recorder.add(Published(self._recorder.now(), name, Outcome.CONFIRMED, error=""))
 
     async def _edit_record(self) -> None:
         while True:
@@ -170,3 +163,14 @@ class Writer:
 
     def _deregister(self) -> Change:
         return Change("DELETE", SERVICE_PATH, None, Record(self.record.tags, web=None))
+
+
+def outcome_of(error: RequestFailed) -> Outcome:
+    """Returns what the error of a publish request says about the message."""
+    if not isinstance(error, ErrorResponse):
+        return Outcome.NO_ANSWER
+    if error.status == 503 and error.reason.startswith("the message was not sent"):
+        return Outcome.NOT_SENT
+    if error.status == 503 and error.reason.startswith("the message may have been delivered"):
+        return Outcome.MAYBE_DELIVERED
+    return Outcome.OTHER_ERROR

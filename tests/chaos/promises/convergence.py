@@ -11,7 +11,7 @@ from promises.promise import Cases, Guide, Held, Kind, Quote, Violation, promise
     Quote(Guide.ARCHITECTURE, "After a partition every view is whole again"),
 )
 def views_converge(history: History) -> Cases:
-    """Every agent sees all members as alive, at their present addresses."""
+    """Every agent sees all members as alive, at their present addresses, and has joined."""
     for round_ in history.rounds:
         state = round_.checkpoint.state
         if state.is_split_by_keys() and history.during(round_, Rotated):

@@ -2,7 +2,7 @@
 
 from collections import defaultdict
 from dataclasses import dataclass
-from itertools import pairwise
+from itertools import chain, pairwise
 
 from history.entries import (
     CACHE,
@@ -64,7 +64,7 @@ def last_event_id(history: History) -> Cases:
             if isinstance(entry, Missed):
                 yield Held()
             else:
-                detail = f"the {reader.connection.value} reader of n{reader.node} got no missed"
+                detail = f"{reader.describe()} got no missed"
                 yield Violation(entry.time, "restart without missed", detail)
 
 
@@ -107,16 +107,20 @@ class Numbered:
 def _by_session(history: History, reader: Reader) -> dict[str, list[Numbered]]:
     """Groups a reader's events by their ids, which have the form SESSION-NUMBER."""
     sessions = defaultdict(list)
-    for entry in history.seen_by(reader):
+    runs = history.seen_by_run(reader)
+    # The agent makes snapshots, and the `missed` that begins a later run, for a single reader.
+    for entries in runs:
+        if entries[0].run > 1 and isinstance(entries[0], Missed):
+            del entries[0]
+    for entry in chain(*runs):
         match entry:
             case Received():
                 content = entry.message
             case MemberEvent():
                 content = f"{entry.kind} n{entry.peer}"
-            case Missed(sender=int(sender)):
-                content = f"missed n{sender}"
+            case Missed():
+                content = "missed"
             case _:
-                # The agent makes snapshots, and `missed` without a sender, for a single reader.
                 continue
         session, _, number = entry.event_id.partition("-")
         if number:

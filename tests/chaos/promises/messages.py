@@ -1,130 +1,134 @@
-"""Promises about ordinary messages."""
+"""Promises about publishing and delivering messages."""
 
+from collections import defaultdict
 from collections.abc import Iterator
-from itertools import groupby
 
 from history.deliveries import Delivery, deliveries
 from history.entries import (
     CACHE,
-    ClockSet,
     Fault,
     Link,
     LinksChanged,
     LinksChanging,
     Missed,
+    Outcome,
     Process,
+    Published,
     ReaderEntry,
     Received,
+    Started,
 )
-from history.index import NEVER, History, Message, Round
+from history.index import NEVER, History, Message
 from promises.promise import Cases, Guide, Held, Kind, Quote, Violation, promise
 
-SENDER_ENDED = "only the sender had the message, and it ended"
-HOLDERS_ENDED = "all processes that had the message ended"
-JOINED_LATER = "the reader's agent was running, but joined later"
-JUST_JOINED = "the reader's agent had just joined, and had not met the sender"
-CLOCK_SET_BACK = "the sender restarted after its clock was set back"
-SENDER_ALONE = "the sender saw no other member"
-
-# How long an event may take to reach its reader, in seconds.
-EVENT_DELAY = 1
-# How long a member is a newcomer at most (PROTOCOL.md, Messages, rule 4).
-NEWCOMER_SECONDS = 10
+SEPARATE_CLUSTERS = Quote(
+    Guide.LIBRARY,
+    "**Nodes that have formed a cluster of their own are another cluster until the two meet.**"
+    " Their readers may hear nothing of a sender that has ended by then.",
+)
+ORDER = Quote(
+    Guide.LIBRARY,
+    "| order | that of each sender, also across its restarts; `Missed` comes before its later"
+    " messages.",
+)
 
 
 @promise(
     Kind.SAFETY,
-    Quote(Guide.LIBRARY, "A message that does not arrive is never lost in silence."),
-    Quote(Guide.AGENT, "So a cache that is cleared then is never wrong."),
-)
-def no_silent_loss(history: History) -> Cases:
-    """Each reader gets each confirmed message, or a `missed` after the message was sent."""
-    for round_ in history.healed_rounds():
-        for delivery in deliveries(history, round_.start, round_.end):
-            if delivery.received < NEVER or delivery.missed <= round_.end:
-                yield Held()
-                continue
-            message = delivery.message
-            detail = f"n{delivery.node} got neither {message.name} nor missed"
-            yield Violation(message.sent, _cause_of_loss(history, round_, delivery), detail)
-
-
-@promise(
-    Kind.TIMING,
     Quote(
         Guide.LIBRARY,
-        "Each member that is up gets it, or its readers get `Missed` with the sender, some seconds"
-        " later.",
+        "**If `publish` succeeds, every reader gets the message, or gets `Missed` after the message"
+        " was published.** That holds for each reader that subscribed before and keeps running,"
+        " under two conditions:",
     ),
+    Quote(Guide.LIBRARY, "**While a partition lasts, a cache may be stale.**"),
+    SEPARATE_CLUSTERS,
 )
+def no_silent_loss(history: History) -> Cases:
+    """Each reader gets each confirmed message, or a `missed` after the message was sent.
+
+    A `missed` counts until the next checkpoint without a partition. Later ones have other causes.
+    """
+    for delivery, deadline in _due_deliveries(history):
+        message = delivery.message
+        reader = history.process_at(delivery.reader.node, deadline)
+        if delivery.received < NEVER or delivery.missed <= deadline:
+            yield Held()
+        elif not _ended_in_other_cluster(history, message.sender, reader):
+            detail = f"{delivery.reader.describe()} got neither {message.name} nor missed"
+            yield Violation(message.sent, "lost", detail)
+
+
+@promise(Kind.TIMING, Quote(Guide.LIBRARY, "when a lost message cannot be repaired within 3 s"))
 def timely_delivery(history: History) -> Cases:
     """The message or a `missed` arrives before the checkpoint, which waits 25 s for it."""
-    for round_ in history.healed_rounds():
-        for delivery in deliveries(history, round_.start, round_.end):
-            if delivery.settled <= round_.end:
-                yield Held()
-            elif delivery.received < NEVER:
-                delay = delivery.received - round_.end
-                name = delivery.message.name
-                detail = f"n{delivery.node} got {name} {delay:.0f} s after the checkpoint"
-                yield Violation(delivery.message.sent, "late", detail)
+    for delivery, deadline in _due_deliveries(history):
+        if delivery.settled <= deadline:
+            yield Held()
+        elif delivery.received < NEVER:
+            delay = f"{delivery.received - deadline:.0f} s after the checkpoint"
+            detail = f"{delivery.reader.describe()} got {delivery.message.name} {delay}"
+            yield Violation(delivery.message.sent, "late", detail)
 
 
-@promise(Kind.SAFETY, Quote(Guide.LIBRARY, "| order | that of each sender;"))
+@promise(Kind.SAFETY, ORDER)
 def sender_order(history: History) -> Cases:
-    """The messages of one process arrive in the order in which it published them, and once."""
+    """The messages of one node arrive in the order in which it published them, and once.
+
+    The order begins anew when the reader's agent restarts: a new node may get earlier messages.
+    """
     for stream in _streams(history):
-        newest: dict[Process, Message] = {}
+        newest: dict[int, Message] = {}
         seen = set()
         for entry in stream:
             if not isinstance(entry, Received) or entry.message not in history.messages:
                 continue
             message = history.messages[entry.message]
-            previous = newest.get(message.sender, message)
-            detail = f"n{entry.reader.node} got {message.name} after {previous.name}"
+            previous = newest.get(message.sender.node, message)
+            detail = f"{entry.reader.describe()} got {message.name} after {previous.name}"
             if message.name in seen:
                 yield Violation(entry.time, "delivered twice", detail)
             elif message.sent >= previous.sent:
-                newest[message.sender] = message
+                newest[message.sender.node] = message
                 yield Held()
-            elif _started_with_clock_set_back(history, message.sender):
-                yield Violation(entry.time, CLOCK_SET_BACK, detail)
-            else:
+            elif message.sender == previous.sender:
                 yield Violation(entry.time, "out of order", detail)
+            else:
+                yield Violation(entry.time, "out of order across a restart", detail)
             seen.add(message.name)
 
 
-@promise(Kind.SAFETY, Quote(Guide.LIBRARY, "`Missed` comes before its later messages."))
+@promise(Kind.SAFETY, ORDER, SEPARATE_CLUSTERS)
 def missed_before_gap(history: History) -> Cases:
-    """If a reader's messages from one process skip a confirmed one, a `missed` is in between."""
+    """If a reader's messages from one node skip a confirmed one, a `missed` is in between."""
     predecessors = _confirmed_predecessors(history)
     for stream in _streams(history):
-        newest: dict[Process, Message] = {}
-        warned: set[Process] = set()
+        reader = Process(stream[0].reader.node, stream[0].run)
+        # By node: when its newest message was sent, and the last `missed` after that message.
+        newest: dict[int, float] = defaultdict(lambda: -NEVER)
+        warned: dict[int, float] = {}
         for entry in stream:
             if isinstance(entry, Missed):
-                warned.update(sender for sender in newest if entry.sender in (None, sender.node))
+                warned = dict.fromkeys(history.nodes, entry.time)
             if not isinstance(entry, Received) or entry.message not in history.messages:
                 continue
             message = history.messages[entry.message]
-            previous = newest.get(message.sender, message)
-            if message.sent < previous.sent:
+            node = message.sender.node
+            if message.sent <= newest[node]:
                 # `sender_order` reports it.
                 continue
             due = predecessors[message.name]
-            if due is not None and due.sent > previous.sent:
-                detail = f"n{entry.reader.node} got {message.name} without {due.name}"
-                if message.sender in warned:
+            missed = warned.pop(node, -NEVER)
+            if due is not None and due.sent > newest[node]:
+                if missed >= due.sent:
                     yield Held()
-                elif _started_with_clock_set_back(history, message.sender):
-                    yield Violation(entry.time, CLOCK_SET_BACK, detail)
-                else:
+                elif not _ended_in_other_cluster(history, due.sender, reader):
+                    detail = f"{entry.reader.describe()} got {message.name} without {due.name}"
                     yield Violation(entry.time, "gap", detail)
-            newest[message.sender] = message
-            warned.discard(message.sender)
+            newest[node] = message.sent
 
 
-@promise(Kind.SAFETY, Quote(Guide.AGENT, "Each member that is up gets the message"))
+@promise(Kind.SAFETY, Quote(Guide.LIBRARY, "every reader gets the message"))
 def message_content(history: History) -> Cases:
     """A message arrives with the content, topic and sender with which it was published."""
     for entry in history.all(Received):
@@ -142,81 +146,124 @@ def message_content(history: History) -> Cases:
             yield Held()
 
 
-@promise(Kind.SAFETY, Quote(Guide.LIBRARY, "returns when two other members have the message"))
+@promise(
+    Kind.SAFETY,
+    Quote(
+        Guide.LIBRARY,
+        "it is a member, also if all its peers have left or exited | returns when two peers have"
+        " the message, or one after a second; fails with `NotConfirmed` if none has after 5 s."
+        " Without peers, like `First`",
+    ),
+    Quote(Guide.LIBRARY, "waits up to 5 s, then fails with `NotJoined`"),
+    Quote(Guide.LIBRARY, "members are unreachable, and nobody answers | fails with `CutOff`"),
+)
 def publish_confirmation(history: History) -> Cases:
-    """A publish request fails if no packet can leave the host until it returns."""
+    """A publish request fails if no packet can leave the host until it returns.
+
+    No agent of the lab is `First`, because its seeds name other hosts.
+    """
     for message in history.messages.values():
         if not _was_isolated(history, message):
             continue
         if not message.confirmed:
             yield Held()
+        elif not _has_outlived_peers(history, message.sender, message.returned):
+            detail = f"{message.name} was confirmed on an isolated host"
+            yield Violation(message.sent, "confirmed by nobody", detail)
+
+
+@promise(
+    Kind.SAFETY,
+    Quote(
+        Guide.LIBRARY,
+        "`PublishError::may_have_been_delivered` says whether a retry may duplicate the message.",
+    ),
+)
+def publish_error(history: History) -> Cases:
+    """An error says whether the message may have been delivered. If not, no reader gets it."""
+    receivers = {entry.message: entry.reader for entry in history.all(Received)}
+    for answer in history.all(Published):
+        if answer.outcome is Outcome.OTHER_ERROR:
+            yield Violation(answer.time, "unclear error", f"{answer.message}: {answer.error}")
+        if answer.outcome is not Outcome.NOT_SENT:
             continue
-        node = message.sender.node
-        times = (message.sent, message.returned + EVENT_DELAY)
-        had_peers = all(history.peers_at(node, time) for time in times)
-        cause = "the sender saw other members" if had_peers else SENDER_ALONE
-        yield Violation(message.sent, cause, f"{message.name} was confirmed on an isolated host")
+        if answer.message in receivers:
+            detail = f"{receivers[answer.message].describe()} got {answer.message}"
+            yield Violation(answer.time, "not sent, but delivered", detail)
+        else:
+            yield Held()
 
 
 @promise(
     Kind.TIMING,
-    Quote(Guide.LIBRARY, "| cut off or frozen | what was sent in the last 60 s arrives late"),
+    Quote(
+        Guide.LIBRARY,
+        "members keep the last 60 s of messages, up to 1 MiB, for those that lack them",
+    ),
 )
 def catch_up(history: History) -> Cases:
-    """After one fault that is shorter than a minute and ends no process, no message is missing."""
-    faults = [Fault.PARTITION, Fault.PARTIAL, Fault.FREEZE, Fault.LOSS]
+    """After one fault that is shorter than a minute and ends no process, no message is missing.
+
+    Under packet loss, a repair may take over 3 s. The figure `missed_per_loss_round` counts that.
+    """
+    faults = [Fault.PARTITION, Fault.PARTIAL, Fault.FREEZE]
     faults += [Fault.ADDRESS, Fault.CLOCK, Fault.ROTATE]
     for round_ in history.single_fault_rounds(*faults):
         for delivery in deliveries(history, round_.start, round_.end):
             if delivery.received < NEVER:
                 yield Held()
             else:
-                detail = f"n{delivery.node} did not get {delivery.message.name}"
+                detail = f"{delivery.reader.describe()} did not get {delivery.message.name}"
                 yield Violation(delivery.message.sent, round_.describe(), detail)
 
 
-def _cause_of_loss(history: History, round_: Round, delivery: Delivery) -> str:
-    message = delivery.message
-    if all(history.stopped(holder) < round_.end for holder in message.holders):
-        return SENDER_ENDED if len(message.holders) == 1 else HOLDERS_ENDED
-    joined = history.joined(history.process_at(delivery.node, message.sent))
-    if message.sent < joined:
-        return JOINED_LATER
-    if message.sent < joined + NEWCOMER_SECONDS:
-        if message.sender.node not in history.peers_at(delivery.node, message.sent):
-            return JUST_JOINED
-    return "running members have the message"
+def _due_deliveries(history: History) -> Iterator[tuple[Delivery, float]]:
+    """Yields each delivery, and the next checkpoint at which every agent saw all members."""
+    since = -NEVER
+    for round_ in history.healed_rounds():
+        for delivery in deliveries(history, since, round_.end):
+            yield delivery, round_.end
+        since = round_.end
+
+
+def _ended_in_other_cluster(history: History, sender: Process, reader: Process) -> bool:
+    """Returns whether the reader was in a cluster that had not met the sender's when it ended.
+
+    Two processes that a chain of meetings connects are in one cluster, even during a partition.
+    """
+    ended = history.stopped(sender)
+    if ended == NEVER or not history.processes_met(reader, ended):
+        return False
+    cluster = {reader}
+    groups = []
+    for started in history.all(Started):
+        groups.append({started.process} | history.processes_met(started.process, ended))
+    while joining := [group for group in groups if group & cluster and group - cluster]:
+        cluster.update(*joining)
+    return sender not in cluster
+
+
+def _has_outlived_peers(history: History, process: Process, time: float) -> bool:
+    """Returns whether the process had peers, and all of them had left or exited by that time."""
+    peers = history.processes_met(process, time)
+    return bool(peers) and all(history.stopped(peer) < time for peer in peers)
 
 
 def _streams(history: History) -> Iterator[list[ReaderEntry]]:
-    """Yields what each reader of ordinary messages got from each run of its agent."""
+    """Yields what each reader of messages got from each run of its agent."""
     for reader in history.readers(CACHE):
-        for _, entries in groupby(history.seen_by(reader), key=lambda entry: entry.run):
-            yield list(entries)
+        yield from history.seen_by_run(reader)
 
 
 def _confirmed_predecessors(history: History) -> dict[str, Message | None]:
-    """Maps each message to the last confirmed ordinary message of its sender before it."""
+    """Maps each message to the last confirmed message of its node before it."""
     predecessors = {}
-    last_confirmed: dict[Process, Message] = {}
+    last_confirmed: dict[int, Message] = {}
     for message in history.messages.values():
-        predecessors[message.name] = last_confirmed.get(message.sender)
-        if message.topic == CACHE and message.confirmed:
-            last_confirmed[message.sender] = message
+        predecessors[message.name] = last_confirmed.get(message.sender.node)
+        if message.confirmed:
+            last_confirmed[message.sender.node] = message
     return predecessors
-
-
-def _started_with_clock_set_back(history: History, process: Process) -> bool:
-    """Returns whether the process started earlier than one before it, by its host's clock."""
-    starts = []
-    for run in range(1, process.run + 1):
-        started = history.started(Process(process.node, run))
-        offset = 0
-        for change in history.all(ClockSet):
-            if change.node == process.node and change.time <= started:
-                offset = change.offset_seconds
-        starts.append(started + offset)
-    return starts[-1] < max(starts)
 
 
 def _was_isolated(history: History, message: Message) -> bool:

@@ -4,31 +4,28 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 
 from history.entries import (
-    CACHE,
-    ClockSet,
+    UNUSED,
     Connection,
     Exited,
     Fault,
     Led,
     MemberEvent,
     Missed,
+    Outcome,
     Panicked,
-    Process,
     Published,
-    Publishing,
     Reader,
     Received,
     RecordRead,
     Rotated,
+    RoundBegan,
     Snapshot,
-    Started,
-    Stopped,
     Usage,
 )
 from history.state import Record
-from promises import convergence, detection, events, latest, messages, operations
+from promises import convergence, detection, events, messages, missed, operations
 from promises.promise import Promise
-from tests.story import MEMBERS, NEW_KEYS, NODES, OLD_KEYS, Story
+from tests.story import MEMBERS, NEW_KEYS, OLD_KEYS, Story
 
 Edit = Callable[[Story], None]
 
@@ -53,49 +50,69 @@ def breaks(promise: Promise, cause: str, fault: Fault = Fault.LEAVE) -> Callable
     return register
 
 
-# Ordinary messages
+# Messages
 
 
-@breaks(messages.no_silent_loss, "running members have the message")
+@breaks(messages.no_silent_loss, "lost")
 @breaks(messages.missed_before_gap, "gap")
 @breaks(messages.catch_up, "partition", Fault.PARTITION)
 def message_is_lost(story: Story) -> None:
     story.remove(story.find(Received, node=2, message="m2"))
 
 
-@breaks(messages.no_silent_loss, messages.HOLDERS_ENDED)
-def message_is_lost_with_its_holders(story: Story) -> None:
-    message_is_lost(story)
-    story.add(Stopped(7, Process(1, 1), "SIGKILL"))
+@breaks(messages.missed_before_gap, "gap")
+def first_message_is_lost(story: Story) -> None:
+    story.remove(story.find(Received, node=2, message="m1"))
 
 
-@breaks(messages.no_silent_loss, messages.SENDER_ENDED)
+@breaks(messages.no_silent_loss, "lost")
+def message_is_lost_by_flaky_reader(story: Story) -> None:
+    story.remove(story.find(Received, node=2, connection=Connection.FLAKY, message="m3"))
+
+
+@breaks(messages.no_silent_loss, "lost")
+@breaks(messages.missed_before_gap, "gap")
 def message_is_lost_with_its_sender(story: Story) -> None:
-    story.remove(story.find(Received, message="m2"))
-    story.add(Stopped(7, Process(1, 1), "SIGKILL"))
+    story.remove(story.find(Received, node=2, message="m5"))
 
 
-@breaks(messages.no_silent_loss, messages.JOINED_LATER)
+@breaks(messages.no_silent_loss, "lost")
 def message_is_lost_before_joining(story: Story) -> None:
-    message_is_lost(story)
-    story.change(story.find(Snapshot, node=2), time=5)
+    message_is_lost_with_its_sender(story)
+    story.change(story.find(Snapshot, node=2), up=[2], members_up=1)
+    story.change(story.find(Snapshot, node=1), up=[1, 3], members_up=2)
+    story.change(story.find(Snapshot, node=3, run=1), up=[1, 3], members_up=2)
 
 
-@breaks(messages.no_silent_loss, messages.JUST_JOINED)
+@breaks(messages.no_silent_loss, "lost")
 def message_is_lost_before_meeting_its_sender(story: Story) -> None:
+    message_is_lost_with_its_sender(story)
+    story.change(story.find(Snapshot, node=2), up=[1, 2], members_up=2)
+    story.change(story.find(Snapshot, node=3, run=1), up=[1, 3], members_up=2)
+
+
+@breaks(messages.no_silent_loss, "lost")
+@breaks(messages.missed_before_gap, "gap")
+def missed_comes_before_publishing(story: Story) -> None:
     message_is_lost(story)
-    story.change(story.find(Snapshot, node=2), up=[2, 3], members_up=2)
+    story.add_missed(3, node=2)
+
+
+@breaks(messages.no_silent_loss, "lost")
+def missed_comes_after_checkpoint(story: Story) -> None:
+    message_is_lost(story)
+    story.add_missed(45, node=2)
 
 
 @breaks(messages.missed_before_gap, "gap")
-def missed_names_another_sender(story: Story) -> None:
+def missed_comes_after_later_message(story: Story) -> None:
     message_is_lost(story)
-    story.add(Missed(5, Reader(2, CACHE), 1, "s1-2", sender=3))
+    story.add_missed(7, node=2)
 
 
 @breaks(messages.timely_delivery, "late")
 def message_arrives_after_checkpoint(story: Story) -> None:
-    story.change(story.find(Received, node=2, message="m3"), time=35)
+    story.change(story.find(Received, node=2, message="m3"), time=45)
 
 
 @breaks(messages.sender_order, "out of order")
@@ -103,12 +120,9 @@ def message_is_overtaken(story: Story) -> None:
     story.change(story.find(Received, node=2, message="m2"), time=7)
 
 
-@breaks(messages.sender_order, messages.CLOCK_SET_BACK)
-@breaks(messages.missed_before_gap, messages.CLOCK_SET_BACK)
-def message_is_overtaken_after_clock_was_set_back(story: Story) -> None:
-    message_is_overtaken(story)
-    story.add(ClockSet(1.1, node=1, offset_seconds=-3600), Started(1.2, Process(1, 2)))
-    story.change(story.find(Publishing, process=Process(1, 1)), process=Process(1, 2))
+@breaks(messages.sender_order, "out of order across a restart")
+def message_is_overtaken_by_next_run(story: Story) -> None:
+    story.change(story.find(Received, node=2, message="m5"), time=15)
 
 
 @breaks(messages.sender_order, "delivered twice")
@@ -128,7 +142,7 @@ def message_has_wrong_sender(story: Story) -> None:
 
 @breaks(messages.message_content, "wrong topic")
 def message_has_wrong_topic(story: Story) -> None:
-    story.change(story.find(Received, node=2, message="m2"), reader=Reader(2, "set-b"))
+    story.change(story.find(Received, node=2, message="m2"), reader=Reader(2, UNUSED))
 
 
 @breaks(messages.message_content, "never published")
@@ -136,45 +150,67 @@ def message_is_invented(story: Story) -> None:
     story.change(story.find(Received, node=2, message="m2"), message="m99")
 
 
-@breaks(messages.publish_confirmation, "the sender saw other members")
+@breaks(messages.publish_confirmation, "confirmed by nobody")
 def isolated_sender_confirms(story: Story) -> None:
-    story.change(story.find(Published, message="m6"), confirmed=True)
+    story.change(story.find(Published, message="m7"), outcome=Outcome.CONFIRMED)
 
 
-@breaks(messages.publish_confirmation, messages.SENDER_ALONE)
-def lone_sender_confirms(story: Story) -> None:
+@breaks(messages.publish_confirmation, "confirmed by nobody")
+def sender_confirms_before_joining(story: Story) -> None:
     isolated_sender_confirms(story)
-    (snapshot, _) = story.find(Snapshot, node=2)
-    story.add(replace(snapshot, time=15.5, up=[2], members_up=1))
+    story.change(story.find(Snapshot, node=2), up=[2], members_up=1)
+    story.remove(story.find(MemberEvent, node=2))
 
 
-# Latest messages
+@breaks(messages.publish_error, "not sent, but delivered")
+def refused_message_arrives(story: Story) -> None:
+    story.change(story.find(Published, message="m2"), outcome=Outcome.NOT_SENT)
 
 
-@breaks(latest.latest_replaces, "the writer had received the older message")
-def older_message_wins(story: Story) -> None:
-    story.change_agents(NODES, latest={"set-a": "m4"})
+@breaks(messages.publish_error, "unclear error")
+def error_does_not_say_what_happened(story: Story) -> None:
+    story.change(story.find(Published, message="m7"), outcome=Outcome.OTHER_ERROR)
 
 
-@breaks(latest.latest_replaces, latest.WRITER_LACKED_WINNER)
-def older_message_wins_over_uninformed_writer(story: Story) -> None:
-    older_message_wins(story)
-    story.change(story.find(Received, node=1, message="m4"), time=12)
+# Missed
 
 
-@breaks(latest.latest_replaces, "the topic has no latest message")
-def latest_message_disappears(story: Story) -> None:
-    story.change_agents(NODES, latest={})
+@breaks(missed.missed_when_in_doubt, "no missed after cut_off", Fault.PARTITION)
+@breaks(missed.partition_causes_missed, "during the partition", Fault.PARTITION)
+def cut_off_reader_hears_nothing(story: Story) -> None:
+    story.remove(story.find(Missed, node=2, time=20))
 
 
-@breaks(latest.latest_converges, "after leave")
-def agent_has_older_message(story: Story) -> None:
-    story.change_agents([2], latest={"set-a": "m4"})
+@breaks(missed.missed_when_in_doubt, "no missed after reconnected", Fault.PARTITION)
+@breaks(missed.partition_causes_missed, "after the partition", Fault.PARTITION)
+def reconnected_reader_hears_nothing(story: Story) -> None:
+    story.remove(story.find(Missed, node=2, time=31.2))
 
 
-@breaks(latest.latest_converges, "a reader is behind its agent")
-def reader_has_older_message(story: Story) -> None:
-    story.remove(story.find(Received, node=2, message="m5"))
+@breaks(missed.missed_when_in_doubt, "no missed after down", Fault.KILL)
+def crash_causes_no_missed(story: Story) -> None:
+    story.remove(story.find(Missed, node=2, time=11.1))
+
+
+@breaks(missed.missed_when_in_doubt, "no missed after up", Fault.KILL)
+def return_causes_no_missed(story: Story) -> None:
+    story.remove(story.find(Missed, node=2, time=13))
+
+
+@breaks(missed.no_needless_missed, "during leave")
+def graceful_restart_causes_missed(story: Story) -> None:
+    story.add_missed(13, node=2)
+
+
+@breaks(missed.no_needless_missed, "during leave")
+def missed_comes_long_after_joining(story: Story) -> None:
+    story.add_missed(25, node=3, run=2)
+
+
+@breaks(missed.no_needless_missed, "during no fault")
+def missed_comes_without_a_fault(story: Story) -> None:
+    story.change(story.find(RoundBegan), faults=[])
+    story.add_missed(9, node=2)
 
 
 # Convergence
@@ -193,6 +229,11 @@ def member_stays_suspect(story: Story) -> None:
 @breaks(convergence.views_converge, "after leave")
 def member_has_old_address(story: Story) -> None:
     story.change_agents([2], members=[*MEMBERS[:2], replace(MEMBERS[2], address="10.0.3.3:4747")])
+
+
+@breaks(convergence.views_converge, "after leave")
+def agent_stays_cut_off(story: Story) -> None:
+    story.change_agents([2], state="cut_off")
 
 
 @breaks(convergence.records_converge, "after leave")
@@ -238,10 +279,14 @@ def flaky_reader_loses_event(story: Story) -> None:
     story.remove(story.find(MemberEvent, node=2, connection=Connection.FLAKY, kind="updated"))
 
 
+@breaks(events.last_event_id, "a flaky reader got other events", Fault.KILL)
+def flaky_reader_loses_missed(story: Story) -> None:
+    story.remove(story.find(Missed, node=2, connection=Connection.FLAKY, time=13))
+
+
 @breaks(events.last_event_id, "restart without missed")
 def restart_is_concealed(story: Story) -> None:
     story.remove(story.find(Missed, node=3))
-    story.add(Received(14, Reader(3, CACHE), 2, "s2-1", sender=1, message="m3", checksum=3))
 
 
 # Failure detection
@@ -324,7 +369,7 @@ def agent_fails_while_leaving(story: Story) -> None:
 
 @breaks(operations.agent_stays_healthy, "panic")
 def agent_panics(story: Story) -> None:
-    story.add(Panicked(31, node=1, log_line="thread 'main' panicked"))
+    story.add(Panicked(41, node=1, log_line="thread 'main' panicked"))
 
 
 @breaks(operations.agent_stays_healthy, "memory")

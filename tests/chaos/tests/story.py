@@ -17,6 +17,7 @@ from history.entries import (
     LinksChanging,
     MemberEvent,
     Missed,
+    Outcome,
     Process,
     Published,
     Publishing,
@@ -42,16 +43,17 @@ OLD_KEYS = Keys(sealing="old", accepted=["old"], cookie_file=1)
 
 
 class Story:
-    """One round of three nodes, from second 1 to second 30.
+    """One round of three nodes, from second 1 to second 40.
 
-    | second | what happens                                                    |
-    |--------|-----------------------------------------------------------------|
-    | 2 to 6 | n1 publishes the ordinary messages m1, m2 and m3                |
-    | 8, 10  | n1 publishes the latest messages m4 and m5                      |
-    | 11     | n3 is killed or leaves                                          |
-    | 13     | n3 runs again                                                   |
-    | 14     | a key rotation succeeds                                         |
-    | 16     | n2 is isolated, and fails to publish m6                         |
+    | second   | what happens                                                  |
+    |----------|---------------------------------------------------------------|
+    | 2 to 6   | n1 publishes m1, m2 and m3                                    |
+    | 8, 10    | n3 publishes m4 and m5                                        |
+    | 11       | n3 is killed or leaves                                        |
+    | 13       | n3 runs again                                                 |
+    | 14       | a key rotation succeeds, and n3 publishes m6                  |
+    | 15 to 31 | n2 cannot send, and fails to publish m7                       |
+    | 20, 31   | only in a partition: n2 is cut off and reconnects             |
     """
 
     def __init__(self, fault: Fault) -> None:
@@ -59,19 +61,22 @@ class Story:
         for node in NODES:
             self.add(Started(0, Process(node, 1)))
             self._snapshot(0.5, Process(node, 1))
-        for number, topic in enumerate([CACHE, CACHE, CACHE, "set-a", "set-a"], start=1):
-            self._deliver_everywhere(number, topic)
+        for number, node in enumerate([1, 1, 1, 3, 3], start=1):
+            self._deliver_everywhere(2 * number, Process(node, 1), number)
         self._restart_n3("down" if fault is Fault.KILL else "left")
         self.add(Rotated(14, began=13.5, process=Process(1, 1), status=0, output=""))
+        self._deliver_everywhere(14, Process(3, 2), number=6)
         self._publish_in_isolation()
+        if fault is Fault.PARTITION:
+            self._report_partition()
         self.add(Led(1, node=1, until=5), Led(6, node=2, until=9))
 
         agents = []
         for node in NODES:
-            agents.append(AgentState(node, MEMBERS, ["10.0.1.2"], {"set-a": "m5"}, NEW_KEYS))
+            agents.append(AgentState(node, MEMBERS, ["10.0.1.2"], "joined", NEW_KEYS))
         state = ClusterState(agents, MEMBERS, ["10.0.1.2"])
-        self.add(Checkpoint(30, state, seconds_to_agree=0.5, load_average=0))
-        self.add(Usage(30, node=1, resident_kib=9000, descriptors=30, log_bytes=100))
+        self.add(Checkpoint(40, state, seconds_to_agree=0.5, load_average=0))
+        self.add(Usage(40, node=1, resident_kib=9000, descriptors=30, log_bytes=100))
 
     def history(self) -> History:
         return History(self.entries)
@@ -104,20 +109,24 @@ class Story:
         for node in nodes:
             agents[node - 1] = dataclasses.replace(agents[node - 1], **fields)
 
+    def add_missed(self, time: float, node: int, run: int = 1) -> None:
+        for connection in Connection:
+            self.add(Missed(time, Reader(node, CACHE, connection), run, _event_id(run, time)))
+
     def _snapshot(self, time: float, process: Process) -> None:
         for connection in Connection:
             reader = Reader(process.node, EVENTS, connection)
             self.add(Snapshot(time, reader, process.run, f"s{process.run}-0", NODES, len(NODES)))
 
-    def _deliver_everywhere(self, number: int, topic: str) -> None:
-        time = 2 * number
+    def _deliver_everywhere(self, time: float, sender: Process, number: int) -> None:
         name = f"m{number}"
-        self.add(Publishing(time, Process(1, 1), topic, name, checksum=number))
-        self.add(Published(time + 0.1, name, confirmed=True))
+        self.add(Publishing(time, sender, CACHE, name, checksum=number))
+        self.add(Published(time + 0.1, name, Outcome.CONFIRMED, error=""))
         for node in NODES:
+            run = sender.run if node == 3 else 1
             for connection in Connection:
-                reader = Reader(node, topic, connection)
-                self.add(Received(time + 0.2, reader, 1, f"s1-{number}", 1, name, number))
+                origin = (time + 0.2, Reader(node, CACHE, connection), run, _event_id(run, time))
+                self.add(Received(*origin, sender.node, name, number))
 
     def _restart_n3(self, event: str) -> None:
         self.add(Stopped(11, Process(3, 1), "SIGTERM"))
@@ -125,8 +134,12 @@ class Story:
         self.add(Started(13, Process(3, 2)))
         self.add(RecordRead(13.2, Process(3, 2), RECORD, allowed=[RECORD]))
         self._snapshot(13.1, Process(3, 2))
+        self.add_missed(13.1, node=3, run=2)
+        if event == "down":
+            for node in (1, 2):
+                self.add_missed(11.1, node)
+                self.add_missed(13, node)
         for connection in Connection:
-            self.add(Missed(13.1, Reader(3, CACHE, connection), 2, "s2-0", sender=None))
             for node in (1, 2):
                 reader = Reader(node, EVENTS, connection)
                 self.add(MemberEvent(11.1, reader, 1, "s1-1", event, peer=3, members_up=2))
@@ -135,6 +148,18 @@ class Story:
 
     def _publish_in_isolation(self) -> None:
         self.add(LinksChanging(15), LinksChanged(15.1, [Link(2, 1), Link(2, 3)], loss_percent=0))
-        self.add(Publishing(16, Process(2, 1), CACHE, "m6", checksum=6))
-        self.add(Published(21, "m6", confirmed=False))
-        self.add(LinksChanging(22), LinksChanged(22.1, [], loss_percent=0))
+        self.add(Publishing(21, Process(2, 1), CACHE, "m7", checksum=7))
+        self.add(Published(21.1, "m7", Outcome.NOT_SENT, "the message was not sent"))
+        self.add(LinksChanging(31), LinksChanged(31.1, [], loss_percent=0))
+
+    def _report_partition(self) -> None:
+        for time, kind in [(20, "cut_off"), (31.2, "reconnected")]:
+            for connection in Connection:
+                reader = Reader(2, EVENTS, connection)
+                self.add(MemberEvent(time, reader, 1, _event_id(1, time), kind, None, members_up=3))
+            for node in NODES:
+                self.add_missed(time, node, run=2 if node == 3 else 1)
+
+
+def _event_id(run: int, time: float) -> str:
+    return f"s{run}-{round(10 * time)}"

@@ -4,9 +4,11 @@ import unittest
 
 import report
 from history import file
-from history.entries import Fault
+from history.entries import Fault, Outcome
+from lab.api import ErrorResponse, RequestFailed
 from lab.faults import RECIPES
 from lab.leaders import Term, find_terms
+from lab.writers import outcome_of
 from tests import spoilers
 from tests.story import Story
 from verdict import judge
@@ -25,6 +27,21 @@ class Harness(unittest.TestCase):
         log = ["yes 1.0 1.01", "yes 1.1 1.11", "no", "yes 1.2 1.21", "yes 1.3 1.31"]
         log += ["yes 5.0 5.01", "yes 5.1 5.11"]
         self.assertEqual(find_terms(log), [Term(1.01, 1.1), Term(1.21, 1.3), Term(5.01, 5.1)])
+
+    def test_publish_error_says_whether_the_message_may_arrive(self) -> None:
+        not_sent = b'{"error": "the message was not sent: this node has stopped"}'
+        unconfirmed = b'{"error": "the message may have been delivered, but ..."}'
+        self.assertIs(outcome_of(ErrorResponse(503, not_sent)), Outcome.NOT_SENT)
+        self.assertIs(outcome_of(ErrorResponse(503, unconfirmed)), Outcome.MAYBE_DELIVERED)
+        self.assertIs(outcome_of(ErrorResponse(503, b"stopped")), Outcome.OTHER_ERROR)
+        self.assertIs(outcome_of(ErrorResponse(422, not_sent)), Outcome.OTHER_ERROR)
+        self.assertIs(outcome_of(RequestFailed("connection reset")), Outcome.NO_ANSWER)
+
+    def test_figures_count_missed_at_one_reader_of_each_agent(self) -> None:
+        histories = [Story(Fault.KILL).history(), Story(Fault.LOSS).history()]
+        figures = report.as_figures(judge(histories), histories)
+        self.assertEqual(figures["missed"], 6)
+        self.assertEqual(figures["missed_per_loss_round"], 1)
 
     def test_report_explains_a_broken_promise(self) -> None:
         story = Story(Fault.LEAVE)

@@ -1,10 +1,24 @@
 """Each checker accepts a good history and rejects spoiled ones, and its quotes are current."""
 
 import unittest
+from dataclasses import replace
 
-from history.entries import CACHE, Connection, Fault, Missed, Reader, Rotated, RunBegan
+from history.entries import (
+    Checkpoint,
+    Fault,
+    Frozen,
+    MemberEvent,
+    Missed,
+    Process,
+    Rotated,
+    RoundBegan,
+    RunBegan,
+    Snapshot,
+    Stopped,
+    Thawed,
+)
 from history.index import History
-from promises import all_promises, convergence, messages, operations
+from promises import all_promises, convergence, messages, missed, operations
 from promises.known_misses import KNOWN_MISSES
 from promises.promise import Guide, Promise, Quote
 from tests import spoilers
@@ -32,10 +46,9 @@ class Quotes(unittest.TestCase):
 
 class Checkers(unittest.TestCase):
     def test_good_stories_exercise_and_keep_all_promises(self) -> None:
-        with_gap = Story(Fault.LEAVE)
+        with_gap = Story(Fault.LOSS)
         spoilers.message_is_lost(with_gap)
-        for connection in Connection:
-            with_gap.add(Missed(5, Reader(2, CACHE, connection), 1, "s1-2", sender=1))
+        with_gap.add_missed(5, node=2)
         stories = [with_gap, *(Story(fault) for fault in Fault)]
         for verdict in judge([story.history() for story in stories]):
             with self.subTest(verdict.promise.name):
@@ -68,6 +81,50 @@ class Checkers(unittest.TestCase):
         self.assertEqual(status(convergence.views_converge, story), Status.NOT_EXERCISED)
 
 
+class Conditions(unittest.TestCase):
+    """The conditions that the guide states for its promises about messages."""
+
+    def test_message_is_due_when_the_partition_has_healed(self) -> None:
+        story = Story(Fault.LEAVE)
+        spoilers.message_is_lost(story)
+        spoilers.member_is_missing(story)
+        self.assertEqual(status(messages.no_silent_loss, story), Status.NOT_EXERCISED)
+
+        (whole,) = Story(Fault.LEAVE).find(Checkpoint)
+        story.add(RoundBegan(41, [Fault.CLOCK]), replace(whole, time=50))
+        self.assertEqual(status(messages.no_silent_loss, story), Status.BROKEN)
+
+    def test_sender_may_end_unheard_in_another_cluster(self) -> None:
+        story = Story(Fault.LEAVE)
+        spoilers.message_is_lost_with_its_sender(story)
+        story.change(story.find(Snapshot, run=1), up=[1, 2], members_up=2)
+        story.change(story.find(Snapshot, node=3, run=1), up=[3], members_up=1)
+        self.assertEqual(status(messages.no_silent_loss, story), Status.HELD)
+
+        story.remove(story.find(Stopped))
+        self.assertEqual(status(messages.no_silent_loss, story), Status.BROKEN)
+
+    def test_last_member_may_confirm_alone(self) -> None:
+        story = Story(Fault.LEAVE)
+        spoilers.isolated_sender_confirms(story)
+        story.add(Stopped(14.5, Process(1, 1), "SIGTERM"), Stopped(14.5, Process(3, 2), "SIGTERM"))
+        self.assertEqual(status(messages.publish_confirmation, story), Status.NOT_EXERCISED)
+
+    def test_node_that_was_left_alone_may_get_missed(self) -> None:
+        story = Story(Fault.LEAVE)
+        spoilers.graceful_restart_causes_missed(story)
+        story.change(story.find(MemberEvent, node=2, kind="left"), members_up=1)
+        self.assertEqual(status(missed.no_needless_missed, story), Status.HELD)
+
+    def test_frozen_agent_may_send_missed_when_it_continues(self) -> None:
+        story = Story(Fault.PARTITION)
+        story.change(story.find(Missed, node=2, time=20), time=25)
+        self.assertEqual(status(missed.missed_when_in_doubt, story), Status.BROKEN)
+
+        story.add(Frozen(20.1, node=2), Thawed(24.9, node=2))
+        self.assertEqual(status(missed.missed_when_in_doubt, story), Status.HELD)
+
+
 class Verdicts(unittest.TestCase):
     def test_run_without_rounds_exercises_nothing(self) -> None:
         for verdict in judge([History([RunBegan(0, seed=0, nodes=3)])]):
@@ -75,16 +132,16 @@ class Verdicts(unittest.TestCase):
 
     def test_known_miss_does_not_fail_the_run(self) -> None:
         story = Story(Fault.LEAVE)
-        spoilers.lone_sender_confirms(story)
-        verdict = judge_promise(messages.publish_confirmation, [story.history()])
+        spoilers.restarted_node_leads_too(story)
+        verdict = judge_promise(operations.single_leader, [story.history()])
         self.assertEqual(verdict.status, Status.KNOWN_MISS)
         self.assertTrue(has_passed([verdict]))
 
     def test_known_miss_does_not_hide_another_cause(self) -> None:
         known = Story(Fault.LEAVE)
-        spoilers.lone_sender_confirms(known)
+        spoilers.restarted_node_leads_too(known)
         new = Story(Fault.LEAVE)
-        spoilers.isolated_sender_confirms(new)
-        verdict = judge_promise(messages.publish_confirmation, [known.history(), new.history()])
+        spoilers.terms_overlap(new)
+        verdict = judge_promise(operations.single_leader, [known.history(), new.history()])
         self.assertEqual(verdict.status, Status.BROKEN)
         self.assertFalse(has_passed([verdict]))

@@ -55,23 +55,22 @@ pub enum Step {
     Sample(u8, Sample),
     /// The same arrives as the first bytes of a TCP connection.
     Connection(u8, Sample),
-    /// A member sends a part of a message.
-    Message(u8, Part),
+    /// A member sends a fragment of a message.
+    Message(u8, Fragment),
     /// The driver reports the result of the last output that asked for one.
     Report(Report),
     /// A member broadcasts updates about members.
     Updates(u8, Vec<Claim>),
 }
 
-/// A part of a message, with small numbers, so that parts fit together.
+/// A fragment of a message, with small numbers, so that fragments fit together.
 #[derive(Arbitrary, Clone, Debug)]
-pub struct Part {
-    is_repeated: bool,
+pub struct Fragment {
+    is_requested: bool,
     origin: u8,
     number: u8,
-    /// The position in its message, or the version of a latest message.
+    /// Its position, and the number of fragments of its message.
     shape: u8,
-    topic: u8,
 }
 
 /// An input from the driver that is no datagram.
@@ -85,6 +84,8 @@ pub enum Report {
     LifelineEnded(bool),
     /// The seeds resolve to this member.
     Seed(u8),
+    /// The look-up of the seeds has failed.
+    NoSeeds,
 }
 
 /// A running node that knows the others.
@@ -309,7 +310,9 @@ impl Member {
             Step::Connection(from, sample) => {
                 self.accept(any_member(*from), sample.kind(), &sample.body(&self.secrets));
             }
-            Step::Message(from, part) => self.hear(*from, Kind::Message as u8, &part.to_bytes()),
+            Step::Message(from, fragment) => {
+                self.hear(*from, Kind::Transfer as u8, &fragment.to_bytes())
+            }
             Step::Report(report) => {
                 if let Some(input) = self.input_of(report) {
                     self.input(input);
@@ -327,6 +330,7 @@ impl Member {
                 Input::LifelineEnded { lifeline: self.last_lifeline?, was_open }
             }
             Report::Seed(number) => Input::SeedsResolved(vec![contact(number)]),
+            Report::NoSeeds => Input::SeedsUnanswered(Vec::new()),
         })
     }
 
@@ -412,21 +416,23 @@ impl Secrets {
     }
 }
 
-impl Part {
+impl Fragment {
+    /// Returns the body of a Transfer with this fragment.
     fn to_bytes(&self) -> Vec<u8> {
+        const FRAGMENT_BYTES: u16 = 272;
+        const MESSAGE: u8 = 1;
+        const U16_FOLLOWS: u8 = 251;
         let origin = any_member(self.origin);
-        // New or Repeated, with one copy.
-        let mut body = vec![u8::from(self.is_repeated), 1];
+        let count = [1, 1, 2, 4][usize::from(self.shape % 4)];
+        let mut body = vec![1, u8::from(self.is_requested)];
         body.extend(name_hash(name(origin).as_str()));
         body.extend(session(origin).to_u64().to_be_bytes());
-        body.push(self.number % 8 + 1);
-        // Parts before, parts after, and version.
-        body.extend(pick(
-            &[[0, 0, 0], [0, 1, 0], [1, 0, 0], [1, 1, 0], [0, 0, 1], [0, 0, 2]],
-            self.shape,
-        ));
-        body.extend([2, b't', b'0' + self.topic % 4]);
-        body.extend([1, self.number]);
+        body.extend([MESSAGE, self.number % 4 + 1, U16_FOLLOWS]);
+        body.extend((u16::from(count) * FRAGMENT_BYTES).to_le_bytes());
+        body.extend([self.shape / 4 % count, U16_FOLLOWS]);
+        body.extend(FRAGMENT_BYTES.to_le_bytes());
+        // As the start of a message, that is a topic of one byte.
+        body.extend([1; FRAGMENT_BYTES as usize]);
         body
     }
 }

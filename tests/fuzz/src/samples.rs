@@ -10,17 +10,15 @@ use chisme_proto::Kind;
 use crate::detector::member_id;
 use crate::{Secrets, any_member, name, name_hash, pick, session};
 
-const GOLDEN_FILES: [&str; 5] = [
+const GOLDEN_FILES: [&str; 4] = [
     include_str!("../../../crates/chisme-proto/src/wire/tests/golden.txt"),
     include_str!("../../../crates/chisme-proto/src/wire/tests/golden_detector.txt"),
-    include_str!("../../../crates/chisme-proto/src/wire/tests/golden_messages.txt"),
-    include_str!("../../../crates/chisme-proto/src/wire/tests/golden_records.txt"),
+    include_str!("../../../crates/chisme-proto/src/wire/tests/golden_transfer.txt"),
     include_str!("../../../crates/chisme-proto/src/wire/tests/golden_sync.txt"),
 ];
 
 // Values in the golden vectors that a node accepts only if they match its own state.
 const GOLDEN_NAMES: [&str; 2] = ["n1@host", "n2@host"];
-const GOLDEN_RECORD_OWNER: [u8; 16] = [0x77; 16];
 const GOLDEN_SESSION: [u8; 8] = 0x5152_5354_5556_5758_u64.to_be_bytes();
 const GOLDEN_NONCE: [u8; 9] = [0xfd, 0x28, 0x27, 0x26, 0x25, 0x24, 0x23, 0x22, 0x21];
 const GOLDEN_CHALLENGE: [u8; 16] = [0x33; 16];
@@ -69,7 +67,6 @@ impl Sample {
             replace(&mut body, &with_length(golden), &with_length(member.as_str()));
             replace(&mut body, &name_hash(golden), &name_hash(member.as_str()));
         }
-        replace(&mut body, &GOLDEN_RECORD_OWNER, &name_hash(member.as_str()));
         replace(&mut body, &GOLDEN_SESSION, &session(about).to_u64().to_be_bytes());
         replace(&mut body, &GOLDEN_SHORT_ID, &member_id(about));
         replace(&mut body, &GOLDEN_TOKEN, &secrets.token);

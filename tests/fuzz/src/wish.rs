@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use arbitrary::Arbitrary;
 use chisme_proto::{
-    ClusterName, Command, Encryption, Endpoints, KeyChange, KeyRing, MessageKind, RecordEdit,
-    RequestId, Service, ServiceStatus, Sibling, StretchedCookie,
+    ClusterName, Command, Encryption, Endpoints, KeyChange, KeyRing, RecordEdit, RequestId,
+    Service, ServiceStatus, Sibling, StretchedCookie,
 };
 
 use crate::{NAMES, a_cookie, addr, contact, identity, name, pick};
@@ -45,8 +45,6 @@ pub enum Wish {
         topic: u8,
         /// The length of its data.
         len: u16,
-        /// Whether it replaces the latest message of the topic.
-        is_latest: bool,
     },
     /// This host has another address.
     Move(u8),
@@ -76,10 +74,9 @@ impl Wish {
             Self::Edit(how, which, len) => {
                 Command::EditRecord { request, edit: record_edit(how, which, len) }
             }
-            Self::Publish { topic, len, is_latest } => {
-                let kind = if is_latest { MessageKind::Latest } else { MessageKind::Once };
+            Self::Publish { topic, len } => {
                 let topic = format!("t{}", topic % 4);
-                Command::Publish { request, topic, data: vec![7; length(len)], kind }
+                Command::Publish { request, topic, data: vec![7; length(len)] }
             }
             Self::Move(number) => {
                 let addr = addr(number % NAMES);

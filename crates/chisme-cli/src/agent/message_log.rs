@@ -3,10 +3,10 @@
 //! A client that has lost its connection names the last id that it knows, as with events, and gets what it has missed. If
 //! that is not known any more, it is told that messages are missing.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
-use chisme::{Cluster, MessageKind, Messages, Received};
+use chisme::{Cluster, Messages, Received};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
@@ -30,8 +30,6 @@ struct State {
     bytes: usize,
     /// The number of the last one.
     last: u64,
-    /// The latest message of each topic that has one, with its number.
-    latest: BTreeMap<String, (u64, MessageLine)>,
     has_ended: bool,
 }
 
@@ -60,12 +58,6 @@ impl MessageLog {
         let line = MessageLine::of(received);
         let mut state = self.lock();
         state.last += 1;
-        if let Received::Message(message) = received
-            && message.kind == MessageKind::Latest
-        {
-            let numbered = (state.last, line.clone());
-            state.latest.insert(message.topic.to_string(), numbered);
-        }
         state.bytes += line.len();
         state.lines.push_back(line);
         while state.lines.len() > MAX_MESSAGES || state.bytes > MAX_BYTES {
@@ -76,21 +68,13 @@ impl MessageLog {
         self.added.send_replace(());
     }
 
-    /// Returns a reader of a topic that continues after the message with this id. Without an id, it starts with the latest
-    /// message of the topic, if there is one.
+    /// Returns a reader of a topic that continues after the message with this id. Without an id, it starts with the next
+    /// message.
     pub(crate) fn read(self: &Arc<Self>, topic: String, after: Option<&str>) -> MessageReader {
         let state = self.lock();
-        let mut first = VecDeque::new();
-        let mut known = state.last;
-        match after.map(|id| self.number(id)) {
-            Some(Some(number)) if number <= state.last => known = number,
-            after => {
-                if after.is_some() {
-                    first.push_back(MessageLine::missed());
-                }
-                first.extend(state.latest.get(&topic).map(|(_, line)| line.clone()));
-            }
-        }
+        let position = after.and_then(|id| self.number(id)).filter(|number| *number <= state.last);
+        let first = (after.is_some() && position.is_none()).then(MessageLine::missed);
+        let known = position.unwrap_or(state.last);
         drop(state);
         MessageReader {
             recent: Arc::clone(self),
@@ -116,8 +100,8 @@ impl MessageLog {
 pub(crate) struct MessageReader {
     recent: Arc<MessageLog>,
     topic: String,
-    /// Lines that the client gets first: the latest message of the topic, or that messages are missing.
-    first: VecDeque<MessageLine>,
+    /// The `missed` that a client gets first if its position is unknown.
+    first: Option<MessageLine>,
     /// The number of the last message that the client knows, of any topic.
     known: u64,
     added: watch::Receiver<()>,
@@ -131,9 +115,7 @@ impl MessageReader {
             // Read first, because another thread may add the last messages and end the stream in between.
             let has_ended = self.recent.lock().has_ended;
             if let Some(line) = self.next_known() {
-                // More lines belong to this one. A client that loses its connection before them must start again.
-                let id = if self.first.is_empty() { self.position() } else { "start".to_owned() };
-                return Some((id, line));
+                return Some((self.position(), line));
             }
             if has_ended {
                 return None;
@@ -148,18 +130,13 @@ impl MessageReader {
     }
 
     fn next_known(&mut self) -> Option<MessageLine> {
-        if let Some(line) = self.first.pop_front() {
+        if let Some(line) = self.first.take() {
             return Some(line);
         }
         let state = self.recent.lock();
         let dropped = state.last - state.lines.len() as u64;
         if self.known < dropped {
             self.known = dropped;
-            if let Some((number, line)) = state.latest.get(&self.topic)
-                && *number <= dropped
-            {
-                self.first.push_back(line.clone());
-            }
             return Some(MessageLine::missed());
         }
         while self.known < state.last {
@@ -176,15 +153,14 @@ impl MessageReader {
 
 impl MessageLine {
     fn of(received: &Received) -> Self {
-        let from = Some(received.from().to_string());
         match received {
             Received::Message(message) => Self {
                 event: MessageEvent::Message,
-                from,
+                from: Some(message.from.to_string()),
                 topic: Some(message.topic.to_string()),
                 data: Some(message.text().into_owned()),
             },
-            Received::Missed { .. } => Self { from, ..Self::missed() },
+            Received::Missed => Self::missed(),
         }
     }
 
@@ -203,28 +179,24 @@ impl MessageLine {
 mod tests {
     use super::*;
 
-    fn missed(from: &str) -> Received {
-        Received::Missed { from: from.parse().expect("a name") }
-    }
-
     #[tokio::test]
     async fn reader_continues_after_its_last_message() {
         let recent = Arc::new(MessageLog::new("5e55".to_owned()));
-        recent.add(&missed("a@h"));
+        recent.add(&Received::Missed);
         let mut reader = recent.read("cache".to_owned(), None);
-        recent.add(&missed("b@h"));
-        recent.add(&missed("c@h"));
+        recent.add(&Received::Missed);
+        recent.add(&Received::Missed);
         let (id, line) = reader.next().await.expect("it runs");
-        assert_eq!((id.as_str(), line.from.as_deref()), ("5e55-2", Some("b@h")));
+        assert_eq!((id.as_str(), line), ("5e55-2", MessageLine::missed()));
         let (id, line) = recent.read("cache".to_owned(), Some(&id)).next().await.expect("it runs");
-        assert_eq!((id.as_str(), line.from.as_deref()), ("5e55-3", Some("c@h")));
+        assert_eq!((id.as_str(), line), ("5e55-3", MessageLine::missed()));
     }
 
     #[tokio::test]
     async fn unknown_position_starts_with_missed() {
         let recent = Arc::new(MessageLog::new("5e55".to_owned()));
         for _ in 0..=MAX_MESSAGES {
-            recent.add(&missed("a@h"));
+            recent.add(&Received::Missed);
         }
         for known in ["start", "5e55-0", "5e55-999999", "0123-5", "nonsense"] {
             let mut reader = recent.read("cache".to_owned(), Some(known));

@@ -22,7 +22,7 @@ const CUT_OFF_TEXT: &str =
 /// Returns what is wrong with the agent at this moment, as text for the operator.
 pub(super) fn problems(report: &StatusReport) -> Vec<String> {
     let mut problems = Vec::new();
-    if report.health.is_cut_off {
+    if report.health.state == chisme::NodeState::CutOff {
         problems.push(CUT_OFF_TEXT.to_owned());
     }
     if report.health.is_refused {

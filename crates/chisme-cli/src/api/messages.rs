@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 #[cfg_attr(test, derive(utoipa::ToSchema), schema(as = Message))]
 pub(crate) struct MessageLine {
     pub(crate) event: MessageEvent,
-    /// The member that has sent the message, or whose messages are missing. Absent if they may be of any member.
+    /// The member that has sent the message. Absent if messages are missing, because they may be of any member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schema(nullable = false))]
     pub(crate) from: Option<String>,
@@ -20,7 +20,7 @@ pub(crate) struct MessageLine {
     pub(crate) data: Option<String>,
 }
 
-/// `message`, or `missed` if messages are missing at this point.
+/// `message`, or `missed` if messages may be missing at this point.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[cfg_attr(test, derive(utoipa::ToSchema))]
@@ -46,7 +46,4 @@ impl MessageEvent {
 pub(crate) struct PublishRequest {
     /// The content, up to 16 KiB with the topic.
     pub(crate) data: String,
-    /// Whether it replaces the latest message of the topic, which later subscribers and newcomers get first.
-    #[serde(default)]
-    pub(crate) latest: bool,
 }

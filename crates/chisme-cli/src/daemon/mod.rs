@@ -9,6 +9,7 @@ mod control_socket;
 mod dir_watcher;
 mod event_output;
 mod node_builder;
+mod peer_marker;
 mod shutdown;
 mod siblings;
 pub(crate) mod start;

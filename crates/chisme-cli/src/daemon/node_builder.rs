@@ -9,6 +9,7 @@ use chisme_terminal::with_causes;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use super::peer_marker::PeerMarker;
 use crate::config::cookie::in_use::Cookies;
 use crate::config::cookie::save::CookieFile;
 use crate::config::host_address::bind_error;
@@ -18,9 +19,11 @@ pub(super) async fn start(
     settings: &Settings,
     record: &Record,
     cookies: &Cookies,
+    peer_marker: &PeerMarker,
     siblings: watch::Receiver<Vec<Sibling>>,
 ) -> anyhow::Result<Cluster> {
-    let mut builder = builder(settings, record, cookies).siblings(siblings);
+    let mut builder =
+        builder(settings, record, cookies).siblings(siblings).had_peers(peer_marker.exists);
     if cookies.file.lock().path.is_some() {
         let file = Arc::clone(&cookies.file);
         builder = builder.save_cookie(move |cookie| save(&file, &cookie));

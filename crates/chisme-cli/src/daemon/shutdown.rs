@@ -22,9 +22,6 @@ pub(super) fn exit_code(ended: Result<(), Ended>, name: &NodeName) -> anyhow::Re
             Ok(ExitCode::SUCCESS)
         }
         Err(Ended::Forced(code)) => Ok(ExitCode::from(code)),
-        Err(Ended::Conflict) => anyhow::bail!(
-            "another live node holds the name {name} with a newer start; this one has stopped"
-        ),
         Err(Ended::Moved(addr)) => anyhow::bail!(
             "the address of --bind is gone, and the host has {addr} now; this agent has stopped, so that it can start again there"
         ),
@@ -36,8 +33,6 @@ pub(super) fn exit_code(ended: Result<(), Ended>, name: &NodeName) -> anyhow::Re
 pub(super) enum Ended {
     /// A second signal arrived. Contains the exit status.
     Forced(u8),
-    /// Another live node has the same name.
-    Conflict,
     /// The host has lost the address at which the node listens, and has this one instead.
     Moved(SocketAddr),
     /// The node stopped for an unknown reason.
@@ -57,7 +52,6 @@ pub(super) async fn until_stopped(
         let request = tokio::select! {
             reason = &mut stopped => return match reason {
                 Some(StopReason::Left) => Ok(()),
-                Some(StopReason::NameConflict) => Err(Ended::Conflict),
                 reason => Err(Ended::Unknown(reason)),
             },
             request = signals.next() => request,

@@ -15,6 +15,7 @@ use tokio::task::JoinSet;
 use super::control_socket::ControlSocket;
 use super::event_output::{record_events, report_ready};
 use super::node_builder::start;
+use super::peer_marker::PeerMarker;
 use super::shutdown::{Ended, exit_code, until_stopped};
 use super::siblings::Siblings;
 use super::{address_changes, dir_watcher};
@@ -105,7 +106,9 @@ async fn run_node(
     ::metrics::set_global_recorder(metrics.clone()).context("cannot count")?;
     let started = Instant::now();
     let record = saved.record(&settings.record);
-    let cluster = start(&settings, &record, &cookies, siblings_receiver).await?;
+    let peer_marker = PeerMarker::read(claim.peer_marker_path());
+    let cluster = start(&settings, &record, &cookies, &peer_marker, siblings_receiver).await?;
+    tokio::spawn(peer_marker.follow(cluster.clone()));
     let events = cluster.events();
     let services = Registry::new(cluster.clone(), store);
     for (name, service) in saved.supervised(&settings) {

@@ -21,7 +21,7 @@ pub(crate) async fn notify(cluster: Cluster) {
     while cluster.status().await.is_ok() {
         let health = cluster.health();
         let mut line = format!("{} members alive, {} suspected", health.alive, health.suspected);
-        if health.is_cut_off {
+        if health.state == chisme::NodeState::CutOff {
             line += ", cut off";
         }
         report(&[NotifyState::Watchdog, NotifyState::Status(&line)]);

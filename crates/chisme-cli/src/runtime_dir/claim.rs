@@ -104,6 +104,11 @@ impl Claim {
         self.json.with_extension("saved")
     }
 
+    /// Returns the path of the file that tells the next agent with this name that this one had peers.
+    pub(crate) fn peer_marker_path(&self) -> PathBuf {
+        self.json.with_extension("peers")
+    }
+
     fn remove_files(&self) {
         // They may be missing: an agent that is starting has no JSON file yet.
         _ = fs::remove_file(&self.json);

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use crate::membership::Peer;
 use crate::types::{Id, Incarnation, Status};
-use crate::wire::Body;
+use crate::wire::{Body, ContentId, Item};
 use crate::{DownCause, LifelineId, Output, ProbeId, Session, StopReason};
 
 /// An action that several components ask for.
@@ -22,6 +22,12 @@ pub(crate) enum Action {
     DeclareDown(Id, Incarnation, DownCause),
     /// Broadcast the present status and endpoints of a member.
     Broadcast(Id),
+    /// Broadcast fragments or a checkpoint.
+    BroadcastItems(Vec<Item>),
+    /// Send items to one member, within the rate limits of transfers.
+    SendItems { to: Id, items: Vec<Item> },
+    /// Request records or messages, first from this member.
+    Fetch { ids: Vec<ContentId>, source: Id },
     /// A member that is down here, or has left, may be alive. Give it the chance to refute that.
     CheckReturn(Id),
     /// Tell a process that its session is not the newest of its name.
@@ -32,6 +38,8 @@ pub(crate) enum Action {
     Dial { addrs: Vec<SocketAddr>, member: Option<Id> },
     /// Report the fate of the longest datagrams to MTU discovery.
     Mtu(MtuSignal),
+    /// Drop out of the cluster, because another process has the name of this node.
+    GiveWay,
     /// Stop the node.
     Stop(StopReason),
     /// Hand something to the driver.
@@ -52,8 +60,8 @@ pub(crate) enum Carrier {
 /// How a body of the failure detector is sent.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Transmission {
-    /// It begins a probe period, and carries the digest for anti-entropy.
-    Periodic,
+    /// It carries the digest for anti-entropy: it begins a probe period, or is relayed.
+    WithDigest,
     Plain,
     /// The driver reports if the host of the member refuses it.
     Watched(ProbeId),

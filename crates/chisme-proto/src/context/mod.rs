@@ -157,14 +157,14 @@ impl<'a> Context<'a> {
     /// Returns the digest of all members that this node knows, itself included.
     pub(crate) const fn cluster_digest(&self) -> Digest {
         let mut digest = self.members.digests_of_others().all;
-        digest.add(self.local.hash, self.local.session, self.local.record_version);
+        digest.add(self.local.hash, self.local.session, self.local.progress);
         digest
     }
 
     /// Returns the digests of all buckets, this node included.
     pub(crate) fn bucket_digests(&self) -> Digests {
         let mut digests = self.members.digests_of_others().clone();
-        digests.add(self.local.hash, self.local.session, self.local.record_version);
+        digests.add(self.local.hash, self.local.session, self.local.progress);
         digests
     }
 

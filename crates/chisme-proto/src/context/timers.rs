@@ -24,6 +24,8 @@ pub(crate) enum Timer {
     Gossip,
     /// Updates are forwarded to the neighbours of this node.
     Forward,
+    /// So are records, messages and checkpoints.
+    ForwardItems,
     /// A probe is retransmitted, or a state of the verifier ends.
     Verifier,
     /// The seeds are looked up.
@@ -34,12 +36,20 @@ pub(crate) enum Timer {
     AntiEntropy,
     /// A member that has reached its limit gets further pages.
     Pages(Index),
-    /// Records are sent or asked for.
-    Records,
-    /// Messages are forwarded or asked for.
-    Messages,
-    /// This node tells others the last numbers of messages.
-    MessageNumbers,
+    /// The next version of this node's record is published.
+    Record,
+    /// Records and messages are requested.
+    Fetch,
+    /// Messages of this node are sent again, or time out.
+    Publish,
+    /// This node announces the number of its last message.
+    Checkpoint,
+    /// Gaps between messages are filled or given up, and checkpoints of departed senders are repeated.
+    Gaps,
+    /// Readers get a `Missed` that had to wait.
+    Missed,
+    /// This node no longer waits for the peers of its previous process.
+    FormerPeers,
     /// An address is dialled again.
     Dial(Nonce),
     /// The holder of a disputed name is asked again.
@@ -75,7 +85,7 @@ impl Timer {
 
     /// Returns whether the timer only spreads what this node knows. The others may conclude something from silence.
     const fn only_spreads_updates(self) -> bool {
-        matches!(self, Self::Gossip | Self::Forward | Self::AntiEntropy)
+        matches!(self, Self::Gossip | Self::Forward | Self::ForwardItems | Self::AntiEntropy)
     }
 }
 

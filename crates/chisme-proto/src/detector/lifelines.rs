@@ -3,10 +3,11 @@
 //! If the process of a member ends, its kernel closes the lifeline at once. Then the node that has opened it
 //! probes the member. A lifeline carries no gossip, and its end proves nothing by itself. The driver owns the sockets.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::context::{Action, Carrier, Context, Timer};
-use crate::membership::StatusChange;
+use crate::membership::{Entry, StatusChange};
 use crate::types::Id;
 use crate::wire::Body;
 use crate::{Instant, LifelineId, Output, Usage};
@@ -43,6 +44,8 @@ pub(crate) struct Lifelines {
 struct Watched {
     member: Id,
     lifeline: Option<LifelineId>,
+    /// Where the last lifeline went.
+    addr: Option<SocketAddr>,
     /// When the lifeline was opened, or will be.
     at: Instant,
     /// How often it has failed in a row.
@@ -51,13 +54,20 @@ struct Watched {
     waits: u32,
 }
 
+impl Watched {
+    /// Returns whether this watches a member. A connection to an address that the member has given up never ends.
+    fn leads_to(&self, member: &Entry) -> bool {
+        self.member == member.id() && self.addr.is_none_or(|addr| member.endpoints().contains(addr))
+    }
+}
+
 impl Lifelines {
     pub(crate) fn usage(&self) -> Usage {
         Usage::new("lifelines", self.watched.len(), MAX_LIFELINES)
     }
 
     pub(crate) fn on_change(&mut self, change: &StatusChange, cx: &mut Context<'_>) {
-        if !change.changes_who_is_up || !cx.config.lifelines {
+        if !(change.changes_who_is_up || change.has_moved) || !cx.config.lifelines {
             return;
         }
         if !cx.has_high_churn() {
@@ -95,6 +105,7 @@ impl Lifelines {
             self.last += 1;
             let lifeline = LifelineId(self.last);
             one.lifeline = Some(lifeline);
+            one.addr = Some(addr);
             one.at = cx.now;
             cx.counters.lifelines_opened += 1;
             cx.act(Action::Send {
@@ -111,9 +122,16 @@ impl Lifelines {
         let mut old = std::mem::take(&mut self.watched);
         for entry in cx.members.up_after(cx.local.hash).take(MAX_LIFELINES) {
             let member = entry.id();
-            let watched = match old.iter().position(|one| one.member == member) {
+            let watched = match old.iter().position(|one| one.leads_to(entry)) {
                 Some(place) => old.swap_remove(place),
-                None => Watched { member, lifeline: None, at: cx.now, failures: 0, waits: 0 },
+                None => Watched {
+                    member,
+                    lifeline: None,
+                    addr: None,
+                    at: cx.now,
+                    failures: 0,
+                    waits: 0,
+                },
             };
             self.watched.push(watched);
         }

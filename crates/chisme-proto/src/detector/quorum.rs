@@ -13,12 +13,10 @@ use std::time::Duration;
 use rand::RngExt;
 
 use crate::context::{Context, Timer};
-use crate::membership::{Entry, LocalMember, Peer};
+use crate::membership::{Entry, Peer, StatusChange};
 use crate::types::Index;
 use crate::wire::{Body, Token};
-use crate::{
-    Connectivity, Detector, DownReason, Event, Instant, MemberState, Output, QuorumCount, Usage,
-};
+use crate::{Detector, DownReason, Event, Instant, MemberState, Output, QuorumCount, Usage};
 
 /// How many members this node asks. The others are no contacts.
 const MAX_TRACKED_MEMBERS: usize = 256;
@@ -62,22 +60,24 @@ impl Quorum {
         Usage::new("contacts", self.members.len(), MAX_TRACKED_MEMBERS)
     }
 
-    pub(crate) fn reach(
-        &self,
-        local: &LocalMember,
-        was_refused: bool,
-        now: Instant,
-    ) -> Connectivity {
-        let has_joined = local.health.unanswered_for(now).is_some();
-        let last_heard = has_joined.then_some(local.health.last_heard());
-        let is_refused = was_refused && !has_joined;
-        Connectivity { last_heard, has_joined, is_cut_off: self.is_cut_off, is_refused }
+    pub(crate) const fn is_cut_off(&self) -> bool {
+        self.is_cut_off
     }
 
     /// A member has answered a probe of this node, of whatever kind.
     pub(crate) fn answered(&mut self, cx: &mut Context<'_>) {
         if std::mem::take(&mut self.is_cut_off) {
             cx.event(Event::Reconnected);
+        }
+    }
+
+    /// A node is no longer cut off if the last unreachable member turns out to have left or exited.
+    pub(crate) fn on_change(&mut self, change: &StatusChange, cx: &mut Context<'_>) {
+        if self.is_cut_off
+            && !change.status.is_up()
+            && !cx.members.iter().any(|entry| is_unreachable(entry, cx))
+        {
+            self.answered(cx);
         }
     }
 
@@ -185,7 +185,9 @@ fn is_unreachable(entry: &Entry, cx: &Context<'_>) -> bool {
         MemberState::Suspect => true,
         MemberState::Down => {
             let reason = cx.members.cause(entry).map(|cause| cause.reason);
-            !entry.status.is_forgotten && reason != Some(DownReason::ProcessExited)
+            let has_ended =
+                matches!(reason, Some(DownReason::ProcessExited | DownReason::Restarted));
+            !entry.status.is_forgotten && !has_ended
         }
         MemberState::Alive | MemberState::Left => false,
     }

@@ -1,7 +1,11 @@
-//! How membership updates spread. `broadcast` pushes each update to the neighbours and to random members, and
-//! `anti_entropy` repairs what that has missed. They are two components, which do not know each other.
+//! How updates, records and messages spread. The three components do not know each other.
 //!
-//! `membership::neighbours` has the overlay, because records and messages use it too.
+//! | component | subject |
+//! |---|---|
+//! | `broadcast` | pushes what is new to the neighbours (`membership::neighbours`) |
+//! | `anti_entropy` | finds out what the broadcast has missed |
+//! | `transfer` | requests records and messages, reassembles their fragments, and answers requests |
 
 pub(crate) mod anti_entropy;
 pub(crate) mod broadcast;
+pub(crate) mod transfer;

@@ -6,8 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use super::Output;
 use crate::RequestId;
 use crate::{
-    Encryption, Endpoints, Identity, KeyId, KeyRing, MessageKind, NodeName, RecordEdit,
-    StretchedCookie,
+    Encryption, Endpoints, Identity, KeyId, KeyRing, NodeName, RecordEdit, StretchedCookie,
 };
 
 /// The limit of contacts in one [`Command::Connect`].
@@ -65,8 +64,6 @@ pub enum Command {
         topic: String,
         /// At most [`MAX_MESSAGE_BYTES`](crate::MAX_MESSAGE_BYTES), with the topic.
         data: Vec<u8>,
-        /// Whether it replaces the latest message of the topic.
-        kind: MessageKind,
     },
     /// Set the time of day, in Unix milliseconds. Without it, the node derives the time from its session.
     SetClock(u64),

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use super::Refusal;
 use crate::{
-    Counters, DownCause, Encryption, Endpoints, Instant, KeyStatus, MemberState, NodeName, Record,
-    Rejection, Session,
+    Counters, DownCause, Encryption, Endpoints, Instant, KeyStatus, MemberState, NodeName,
+    NodeState, Record, Rejection, Session,
 };
 
 /// The limit of source addresses with reports of their own about rejected datagrams.
@@ -26,7 +26,8 @@ pub struct MemberView {
     pub endpoints: Endpoints,
     /// Whether it is suspected, and the kernel of its host answers this node: the process is busy, and may come back.
     pub is_busy: bool,
-    /// Whether it is shown as left because a user has removed it, and not because it announced its exit.
+    /// Whether it is shown as left although it has not announced its exit: a user has removed it, or this node has lost its
+    /// name and with it all members.
     pub is_forgotten: bool,
     /// Why it is down. None in every other state.
     pub down_cause: Option<DownCause>,
@@ -77,7 +78,7 @@ pub enum Event {
     SelfUpdated(MemberView),
     /// Members are missing, and nobody answers this node: it may be cut off.
     CutOff,
-    /// A member answers again.
+    /// This node is no longer cut off: a member answers again, or none is unreachable.
     Reconnected,
     /// Two live nodes have one name.
     NameConflict {
@@ -123,11 +124,9 @@ pub enum Event {
 pub struct Connectivity {
     /// When the last datagram of another node came.
     pub last_heard: Option<Instant>,
-    /// Whether a member has answered this node since its start.
-    pub has_joined: bool,
-    /// Whether members are missing, and nobody answers this node.
-    pub is_cut_off: bool,
-    /// Whether a node has refused this one, and none has let it in since its start.
+    /// What the node knows of its cluster.
+    pub state: NodeState,
+    /// Whether a node has refused this one, or it has lost its name, and none has let it in since.
     pub is_refused: bool,
 }
 

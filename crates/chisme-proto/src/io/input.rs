@@ -36,6 +36,9 @@ pub enum Input<'a> {
     /// The answer to [`Output::ResolveSeeds`]: all addresses that the seeds stand for now.
     /// At most [`MAX_SEEDS`] are kept.
     SeedsResolved(Vec<Contact>),
+    /// The answer to [`Output::ResolveSeeds`] if a seed gave no answer: the addresses that are known nevertheless. They are
+    /// no evidence that this node is the [first](crate::NodeState::First).
+    SeedsUnanswered(Vec<Contact>),
     /// The moment of [`Node::poll_timeout`](crate::Node::poll_timeout) has come.
     Timeout,
 }

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use super::{ContactReport, Event, MemberKeys};
 use crate::types::{Index, ProbeToken, numbered};
-use crate::{Instant, KeyId, PublishError, Received, RecordError, RequestId, StretchedCookie};
+use crate::{
+    Instant, KeyId, NodeState, PublishError, Received, RecordError, RequestId, StretchedCookie,
+};
 
 /// Names a datagram that the host of its receiver may refuse. Only the node knows what is in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,7 +75,8 @@ pub enum Output {
         /// Whether it leads back to this node itself.
         is_own: bool,
     },
-    /// Look the seeds up and answer with [`Input::SeedsResolved`](crate::Input::SeedsResolved), however the look-up ends.
+    /// Look the seeds up and answer with [`Input::SeedsResolved`](crate::Input::SeedsResolved), or with
+    /// [`Input::SeedsUnanswered`](crate::Input::SeedsUnanswered).
     ResolveSeeds,
     /// The answer to [`Command::Connect`](crate::Command::Connect).
     Connected {
@@ -97,14 +100,14 @@ pub enum Output {
         /// The reason if the record has not changed.
         result: Result<(), RecordError>,
     },
-    /// A message for the readers on this node, or the notice that messages are missing. This node's own messages are among
+    /// A message for the readers on this node, or the notice that messages may be missing. This node's own messages are among
     /// them.
     Received(Received),
     /// The answer to [`Command::Publish`](crate::Command::Publish). It comes when two members have the message, or one after a second.
     Published {
         /// The number of the request.
         request: RequestId,
-        /// The reason if the message was not sent, or if too few members have it after 5 s.
+        /// The reason if the message was not sent, or if no member has confirmed it.
         result: Result<(), PublishError>,
     },
     /// The answer to [`Command::ChangeKeys`](crate::Command::ChangeKeys).
@@ -123,6 +126,8 @@ pub enum Output {
         /// The cookie.
         cookie: StretchedCookie,
     },
+    /// The [`NodeState`] has changed. A new node is joining.
+    StateChanged(NodeState),
     /// How many members answer this node. Comes several times a second after [`Command::TrackQuorum`](crate::Command::TrackQuorum).
     Quorum(QuorumCount),
     /// The node has stopped. It sends nothing more, and ignores all inputs.
@@ -130,13 +135,11 @@ pub enum Output {
 }
 
 numbered! {
-    /// Why a node stopped by itself.
+    /// Why a node stopped.
     #[non_exhaustive]
     pub enum StopReason {
         /// It was asked to leave.
         Left = 0 "left",
-        /// Another live node holds its name with a newer session, and has answered for ten seconds.
-        NameConflict = 1 "name_conflict",
     }
 }
 

@@ -104,7 +104,7 @@ impl Join {
         dial_reason: DialReason,
         cx: &mut Context<'_>,
     ) -> bool {
-        if !is_usable(addr) || !cx.allows(addr) {
+        if !is_usable(addr) || !cx.allows(addr) || self.has_lost_name() {
             return false;
         }
         let mut others = 0;

@@ -21,13 +21,16 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) struct Leave {
     acknowledged: BTreeSet<NameHash>,
     since: Instant,
+    /// The number of the last message of this node. It shows readers whether they have all.
+    last_number: u64,
 }
 
 impl Leave {
-    pub(crate) fn start(&mut self, cx: &mut Context<'_>) {
+    pub(crate) fn start(&mut self, last_number: u64, cx: &mut Context<'_>) {
         // The others may choose a successor from now on.
         cx.output(Output::Quorum(QuorumCount::default()));
         self.since = cx.now;
+        self.last_number = last_number;
         self.due(cx);
     }
 
@@ -39,7 +42,7 @@ impl Leave {
         // The members before this one keep lifelines to it. They must know before these end.
         let up = cx.members.up_after(cx.local.hash).rev();
         for entry in up.filter(|entry| !self.has_acknowledged(entry)).take(LEAVE_FANOUT) {
-            cx.send_to(entry.id(), Body::Leaving);
+            cx.send_to(entry.id(), Body::Leaving(self.last_number));
         }
         cx.timers
             .set(Timer::Leave, (cx.now + LEAVE_RETRY_INTERVAL).min(self.since + LEAVE_TIMEOUT));

@@ -12,31 +12,22 @@ use rand::RngExt;
 use super::Join;
 use crate::context::{Action, Context, Newcomer, Timer};
 use crate::limit::OncePer;
-use crate::membership::{Entry, Peer};
+use crate::membership::Peer;
 use crate::types::NameHash;
 use crate::wire::{Body, Notice, Token, Update};
-use crate::{DownCause, Event, Instant, NodeName, Refusal, Session, StopReason, Usage};
+use crate::{DownCause, Event, Instant, NodeName, Refusal, Session, Usage};
 
 /// The holder is asked three times, and has to answer within half a second.
 const HOLDER_PROBES: u8 = 3;
 const HOLDER_PROBE_INTERVAL: Duration = Duration::from_millis(166);
 
-/// How long another process must answer under this node's own name before this node stops. A faulty
-/// member can make up such a process, but rarely for this time.
+/// How long another process must answer under this node's own name before this node gives way. A faulty member can make up
+/// such a process, and should not take a node out of the cluster with one datagram.
 const NAME_LOST_AFTER: Duration = Duration::from_secs(10);
 
 /// How many rounds of probes in a row may stay unanswered by a process that has answered before. One that never
 /// answers has a single round.
 const MAX_MISSED_ROUNDS: u8 = 3;
-
-/// If another process claims the name of this node, how often the node tells others its address, and how long they distrust that
-/// address.
-const RIVAL_NOTICE_INTERVAL: Duration = Duration::from_secs(1);
-const IMPOSTOR_LIFETIME: Duration = Duration::from_secs(60);
-
-/// After this time it tells all members, up to this number.
-const NOTIFY_ALL_AFTER: Duration = Duration::from_secs(3);
-const MAX_NOTIFIED: usize = 1_024;
 
 /// How often a conflict about the same name is reported.
 const REPORT_PERIOD: Duration = Duration::from_secs(10);
@@ -47,10 +38,15 @@ const MAX_CONFLICTS: usize = 64;
 pub(super) struct Conflicts {
     pub(super) open: BTreeMap<NameHash, Conflict>,
     reported: OncePer<NameHash>,
-    /// When this node last told others who claims its name.
-    rival_notified_at: Instant,
-    /// Addresses that claim the names of several nodes, and when that was found out.
-    impostors: BTreeMap<SocketAddr, Instant>,
+}
+
+/// Whether this node has ever had to give way to another process with its name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum OwnName {
+    Kept,
+    Lost,
+    /// The other process is silent now.
+    Reclaimed,
 }
 
 /// One name, and the process that is asked whether it is there.
@@ -79,12 +75,12 @@ enum Claimant {
     /// Another member reports a newer session.
     Report(Box<Update>),
     /// This node itself. The process that is asked has a newer session.
-    ThisNode(Rival),
+    ThisNode(Contest),
 }
 
-/// Another process with the name of this node.
+/// How another process with the name of this node has answered.
 #[derive(Clone, Copy, Debug, Default)]
-struct Rival {
+struct Contest {
     /// When it first answered.
     answered_since: Option<Instant>,
     /// How many rounds of probes in a row have had no answer.
@@ -105,32 +101,14 @@ pub(crate) enum NameWinner {
 
 impl Conflicts {
     pub(super) const fn new() -> Self {
-        Self {
-            open: BTreeMap::new(),
-            reported: OncePer::new(REPORT_PERIOD, MAX_CONFLICTS),
-            rival_notified_at: Instant::from_nanos(0),
-            impostors: BTreeMap::new(),
-        }
+        Self { open: BTreeMap::new(), reported: OncePer::new(REPORT_PERIOD, MAX_CONFLICTS) }
     }
 
-    pub(super) fn usage(&self) -> [Usage; 3] {
+    pub(super) fn usage(&self) -> [Usage; 2] {
         [
             Usage::new("conflicts", self.open.len(), MAX_CONFLICTS),
             self.reported.usage("conflicts_reported"),
-            Usage::new("impostors", self.impostors.len(), MAX_CONFLICTS),
         ]
-    }
-
-    /// Returns whether a process has claimed the names of several nodes lately.
-    fn is_impostor(&self, process: &Process, now: Instant) -> bool {
-        for addr in &process.addrs {
-            if let Some(found_at) = self.impostors.get(addr)
-                && now.saturating_since(*found_at) < IMPOSTOR_LIFETIME
-            {
-                return true;
-            }
-        }
-        false
     }
 
     /// Tells the user of a conflict, at most once in [`REPORT_PERIOD`] for each name.
@@ -144,25 +122,6 @@ impl Conflicts {
         if self.reported.allow(NameHash::of(&name), cx.now) {
             let ours = name == cx.local.name;
             cx.event(Event::NameConflict { name, holder, claimant, ours });
-        }
-    }
-
-    /// Tells the neighbours of this node from which address another process claims its name. If that has gone on since
-    /// [`NOTIFY_ALL_AFTER`], tells all members.
-    fn notify_of_rival(&mut self, addr: SocketAddr, since: Instant, cx: &mut Context<'_>) {
-        if cx.now.saturating_since(self.rival_notified_at) < RIVAL_NOTICE_INTERVAL {
-            return;
-        }
-        self.rival_notified_at = cx.now;
-        let receivers = if cx.now.saturating_since(since) < NOTIFY_ALL_AFTER {
-            cx.members.neighbours(cx.local.hash)
-        } else {
-            // If few names are claimed, their nodes are rarely neighbours.
-            let up = cx.members.iter().filter(|entry| entry.is_up());
-            up.take(MAX_NOTIFIED).map(Entry::id).collect()
-        };
-        for to in receivers {
-            cx.send_to(to, Body::Notice(Notice::Rival { addr }));
         }
     }
 }
@@ -208,31 +167,16 @@ impl Join {
             Notice::Conflict { session, holder } => {
                 if session > cx.local.session {
                     let process = Process { session, addrs: cx.restrict(holder).all().collect() };
-                    let claimant = Claimant::ThisNode(Rival::default());
+                    let claimant = Claimant::ThisNode(Contest::default());
                     self.open_conflict(cx.local.name.clone(), process, claimant, cx);
                 }
             }
-            Notice::Rival { addr } => self.handle_rival(peer, addr, cx),
             Notice::Claimed { claimant } => {
                 let holder = cx.local.endpoints.of_family(claimant).unwrap_or(peer.from);
                 self.conflicts.report(cx.local.name.clone(), holder, claimant, cx);
             }
         }
         None
-    }
-
-    /// The name of another node is claimed from this address. One socket has one name, so if it also claims the name of this
-    /// node, its process is faulty.
-    fn handle_rival(&mut self, peer: &Peer, addr: SocketAddr, cx: &Context<'_>) {
-        let Some(conflict) = self.conflicts.open.get(&cx.local.hash) else { return };
-        if peer.hash == cx.local.hash || !conflict.process.addrs.contains(&addr) {
-            return;
-        }
-        let impostors = &mut self.conflicts.impostors;
-        impostors.retain(|_, found_at| cx.now.saturating_since(*found_at) < IMPOSTOR_LIFETIME);
-        if impostors.len() < MAX_CONFLICTS {
-            impostors.insert(addr, cx.now);
-        }
     }
 
     /// Asks a process whether it is there, unless there is a conflict about the name already.
@@ -277,10 +221,19 @@ impl Join {
             self.probe(hash, cx);
             return None;
         }
-        let Conflict { name, process, claimant, .. } = self.conflicts.open.remove(&hash)?;
+        let Conflict { process, claimant, .. } = self.conflicts.open.remove(&hash)?;
         let winner = match claimant {
-            Claimant::ThisNode(rival) => {
-                return self.rival_is_silent(name, process, rival, cx);
+            Claimant::ThisNode(Contest { answered_since: Some(since), missed })
+                if missed < MAX_MISSED_ROUNDS =>
+            {
+                self.continue_contest(process, since, missed + 1, cx);
+                return None;
+            }
+            Claimant::ThisNode(_) => {
+                if self.own_name == OwnName::Lost {
+                    self.own_name = OwnName::Reclaimed;
+                }
+                return Some(NameWinner::ThisNode { above: process.session });
             }
             Claimant::Newcomer(newcomer) => NameWinner::Newcomer(*newcomer),
             Claimant::Report(update) => NameWinner::Reported(*update),
@@ -311,7 +264,9 @@ impl Join {
         let Some(&holder) = process.addrs.first() else { return };
         let is_settled = cx.members.in_session(peer.hash, process.session).is_none();
         match claimant {
-            Claimant::ThisNode(rival) => self.rival_answered(name, process, rival, cx),
+            Claimant::ThisNode(contest) => {
+                self.continue_contest(process, contest.answered_since.unwrap_or(cx.now), 0, cx);
+            }
             // The holder has another session by now, so somebody else has settled the conflict.
             _ if is_settled => {}
             Claimant::Newcomer(newcomer) => {
@@ -328,63 +283,40 @@ impl Join {
         }
     }
 
-    /// Another process with this node's own name, and a newer session, has answered. If it goes on so, this node stops.
-    fn rival_answered(
+    /// Begins another round of probes to a newer process with the name of this node, which has answered `since`. If that
+    /// is long ago, this node gives way. The probes go on, so that it takes the name back when the process is gone.
+    fn continue_contest(
         &mut self,
-        name: NodeName,
-        process: Process,
-        rival: Rival,
-        cx: &mut Context<'_>,
-    ) {
-        if self.conflicts.is_impostor(&process, cx.now) {
-            return;
-        }
-        let since = rival.answered_since.unwrap_or(cx.now);
-        if cx.now - since >= NAME_LOST_AFTER {
-            return cx.act(Action::Stop(StopReason::NameConflict));
-        }
-        self.probe_rival_again(name, process, since, 0, cx);
-    }
-
-    /// Another process with this node's own name, and a newer session, has not answered. If it never does, or not any more,
-    /// this node gets the name.
-    fn rival_is_silent(
-        &mut self,
-        name: NodeName,
-        process: Process,
-        rival: Rival,
-        cx: &mut Context<'_>,
-    ) -> Option<NameWinner> {
-        if self.conflicts.is_impostor(&process, cx.now) {
-            return None;
-        }
-        let missed = rival.missed + 1;
-        match rival.answered_since {
-            Some(since) if missed <= MAX_MISSED_ROUNDS => {
-                self.probe_rival_again(name, process, since, missed, cx);
-                None
-            }
-            _ => Some(NameWinner::ThisNode { above: process.session }),
-        }
-    }
-
-    /// Tells others who claims the name of this node, and begins another round of probes.
-    fn probe_rival_again(
-        &mut self,
-        name: NodeName,
         process: Process,
         since: Instant,
         missed: u8,
         cx: &mut Context<'_>,
     ) {
+        let name = cx.local.name.clone();
         if let Some(&addr) = process.addrs.first() {
             self.conflicts.report(name.clone(), addr, cx.local.address_for(addr), cx);
-            self.conflicts.notify_of_rival(addr, since, cx);
+        }
+        if missed == 0 && cx.now - since >= NAME_LOST_AFTER && self.own_name != OwnName::Lost {
+            self.lose_name(cx);
         }
         let token = Token(cx.rng.random());
-        let claimant = Claimant::ThisNode(Rival { answered_since: Some(since), missed });
+        let claimant = Claimant::ThisNode(Contest { answered_since: Some(since), missed });
         let conflict = Conflict { name, process, token, probes_sent: 0, claimant };
         self.conflicts.open.insert(cx.local.hash, conflict);
         cx.timers.set(Timer::Conflict(cx.local.hash), cx.now + HOLDER_PROBE_INTERVAL);
+    }
+
+    fn lose_name(&mut self, cx: &mut Context<'_>) {
+        tracing::warn!(
+            "another process has the name of this node; this node joins again when the name is free"
+        );
+        self.own_name = OwnName::Lost;
+        self.was_refused = true;
+        cx.act(Action::GiveWay);
+    }
+
+    /// Returns whether another process has the name of this node, so that this node stays silent.
+    pub(crate) fn has_lost_name(&self) -> bool {
+        self.own_name == OwnName::Lost
     }
 }

@@ -9,7 +9,7 @@ use rand::RngExt;
 use rand::seq::IndexedRandom;
 
 use crate::context::{Action, Context, Timer};
-use crate::membership::{Entry, Peer, StatusChange};
+use crate::membership::{Entry, Peer, RESTART_WINDOW, StatusChange};
 use crate::types::Id;
 use crate::wire::{Body, Introduction};
 use crate::{Endpoints, Instant, MemberState};
@@ -24,10 +24,6 @@ const ABSENCE_PER_INTERVAL: u32 = 100;
 
 /// How many members that are missing the whole cluster dials in a period.
 const DIALS_PER_CLUSTER: u32 = 3;
-
-/// How long a member that has left counts as missing. It may have restarted, and not know this side: if all seeds
-/// restart at the same time, they find only each other.
-const RESTART_WINDOW: Duration = Duration::from_secs(20);
 
 /// If a member is missing, this node dials it from time to time.
 pub(crate) fn on_change(change: &StatusChange, cx: &mut Context<'_>) {

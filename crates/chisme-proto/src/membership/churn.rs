@@ -50,7 +50,7 @@ impl Churn {
         self.high_until = now + HIGH_CHURN_DURATION;
     }
 
-    /// Returns whether this node forwards joins and compares digests less often, because high churn lasts.
+    /// Returns whether this node compares digests less often, because high churn lasts.
     pub(crate) fn slows_down(&self, now: Instant) -> bool {
         self.is_high(now) && now - self.high_since >= SLOWS_DOWN_AFTER
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::addresses::{AddressSet, Addresses};
 use crate::types::{Id, Index, NameHash, ShortId, Status};
-use crate::wire::{Published, Update};
+use crate::wire::{Origin, Published, Update};
 use crate::{Endpoints, Instant, MemberState, NodeName, Session};
 
 /// Whether the endpoints of a member belong to its present incarnation. A member that moves raises its incarnation, and that
@@ -148,7 +148,7 @@ impl Entry {
 
     /// Returns the version of the record that this node knows, or 0.
     pub(crate) fn version(&self) -> u64 {
-        self.record.as_ref().map_or(0, |published| published.stamp.version)
+        self.record.as_ref().map_or(0, |published| published.version)
     }
 
     /// Returns whether a member may be at this address: it names the address, or answers there.
@@ -178,6 +178,10 @@ impl Entry {
             endpoints.add_last(silent.into());
         }
         endpoints
+    }
+
+    pub(crate) fn origin(&self) -> Origin {
+        Origin { hash: self.hash(), session: self.session }
     }
 
     pub(crate) fn short_id(&self) -> ShortId {

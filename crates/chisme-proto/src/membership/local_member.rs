@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 use super::Entry;
 use super::clock::Clock;
 use super::local_health::LocalHealth;
-use crate::types::{Incarnation, NameHash, ShortId, Status, is_usable};
+use crate::types::{Incarnation, NameHash, Progress, ShortId, Status, is_usable};
 use crate::wire::envelope::{MAX_BODY, MAX_DATAGRAM};
-use crate::wire::{SECTION_HEADER_LEN, Sender, Update};
-use crate::{Detector, Endpoints, Identity, Instant, MemberState, NodeName, Session};
+use crate::wire::{Origin, SECTION_HEADER_LEN, Sender, Update};
+use crate::{Detector, Endpoints, Identity, Instant, MemberState, NodeName, NodeState, Session};
 
 /// The data of this node that all components may read.
 #[derive(Debug)]
@@ -25,9 +25,9 @@ pub(crate) struct LocalMember {
     /// Whether a peer reaches this node at the address that it was told to advertise.
     pub(crate) is_reached: bool,
     pub(crate) started: Instant,
-    /// The version of its record that others may know, and the length of that record. Both are 0 before the first one.
-    pub(crate) record_version: u64,
-    pub(crate) record_len: u16,
+    /// What this node has published, as others may know it.
+    pub(crate) progress: Progress,
+    pub(crate) state: NodeState,
     pub(crate) clock: Clock,
     pub(crate) health: LocalHealth,
     /// The length of the longest datagrams that this node sends and requests, as `path::mtu` has found it.
@@ -47,8 +47,8 @@ impl LocalMember {
             observed: None,
             is_reached: false,
             started: now,
-            record_version: 0,
-            record_len: 0,
+            progress: Progress::default(),
+            state: NodeState::Joining,
             clock: Clock::new(session.unix_millis(), now),
             health: LocalHealth::new(settings, now),
             mtu: MAX_DATAGRAM,
@@ -59,6 +59,10 @@ impl LocalMember {
     pub(crate) fn update(&self) -> Update {
         let alive = Status::new(MemberState::Alive, self.incarnation);
         Update::new(self.name.clone(), self.session, self.endpoints, alive)
+    }
+
+    pub(crate) const fn origin(&self) -> Origin {
+        Origin { hash: self.hash, session: self.session }
     }
 
     pub(crate) const fn short_id(&self) -> ShortId {

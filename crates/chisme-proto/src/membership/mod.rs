@@ -33,3 +33,4 @@ pub(crate) use local_health::RunTime;
 pub(crate) use local_member::LocalMember;
 pub(crate) use peer::Peer;
 pub(crate) use table::{Details, Members, StatusChange};
+pub(crate) use tombstones::RESTART_WINDOW;

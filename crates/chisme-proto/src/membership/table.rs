@@ -16,7 +16,7 @@ use super::entry::EndpointsState;
 use super::events::events;
 use super::hash_order::{List, Order, Position, grow};
 use super::{Churn, Entry};
-use crate::types::{BucketSet, Digests, Id, Index, NameHash, ShortId, Status};
+use crate::types::{BucketSet, Digests, Id, Index, NameHash, Progress, ShortId, Status};
 use crate::wire::{Published, Update};
 use crate::{
     DownCause, Endpoints, Event, Instant, MemberState, MemberView, NodeName, Record, Session,
@@ -35,6 +35,8 @@ pub(crate) struct Details {
     pub(crate) endpoints: Option<Endpoints>,
     /// It counts if the member goes down.
     pub(crate) cause: Option<DownCause>,
+    /// The number of the last message, if the member has left.
+    pub(crate) last_number: Option<u64>,
 }
 
 /// A change of the status of a member.
@@ -43,14 +45,16 @@ pub(crate) struct StatusChange {
     pub(crate) id: Id,
     pub(crate) status: Status,
     pub(crate) was_up: bool,
+    /// The state of the name before, in whatever session. None if the name is new here.
+    pub(crate) previous_state: Option<MemberState>,
     /// The process that had the name before. It is the same one, unless the member has restarted.
     pub(crate) previous: ShortId,
     /// Whether the member names other endpoints than before.
     pub(crate) has_moved: bool,
     /// Whether the set of members that are up has changed. Their sessions belong to it.
     pub(crate) changes_who_is_up: bool,
-    /// Whether a process is new here, or has left. Other changes come from failures, or refute them.
-    pub(crate) is_join_or_leave: bool,
+    /// Whether this node had not heard of this session before.
+    pub(crate) is_new_process: bool,
     /// The events that tell users of it.
     pub(crate) events: Vec<Event>,
 }
@@ -76,6 +80,8 @@ pub(crate) struct Members {
     pub(super) tombstones: BTreeMap<Index, u64>,
     /// Why members are down. In an entry, this would double its size.
     pub(super) causes: BTreeMap<Index, DownCause>,
+    /// The checkpoints of the members that have published messages. An entry has no room for them either.
+    checkpoints: BTreeMap<Index, u64>,
     /// How often a member was found down or left.
     pub(super) tombstone_clock: u64,
     pub(crate) churn: Churn,
@@ -166,9 +172,16 @@ impl Members {
         self.causes.get(&entry.index)
     }
 
+    /// Returns what a member has published, as far as this node knows.
+    pub(crate) fn progress(&self, entry: &Entry) -> Progress {
+        let checkpoint = self.checkpoints.get(&entry.index).copied().unwrap_or(0);
+        Progress { version: entry.version(), checkpoint }
+    }
+
     /// Returns an update that tells others of a member.
     pub(crate) fn update_about(&self, entry: &Entry) -> Update {
-        let update = entry.update_with(entry.status);
+        let last_number = self.progress(entry).checkpoint;
+        let update = entry.update_with(entry.status).with_last_number(last_number);
         match self.cause(entry) {
             Some(cause) => update.with_cause(cause.clone()),
             None => update,
@@ -289,7 +302,7 @@ impl Members {
         &mut self,
         id: Id,
         status: Status,
-        Details { endpoints, cause }: Details,
+        Details { endpoints, cause, last_number }: Details,
         now: Instant,
     ) -> Option<StatusChange> {
         let entry = self.at(id.index)?;
@@ -302,10 +315,11 @@ impl Members {
         let old_view = self.view(entry);
         let was_up = entry.is_up();
         let is_blank = entry.is_blank;
-        let is_join = status.is_up() && (is_blank || old_session != id.session);
+        let previous_state = if is_blank { None } else { Some(entry.state()) };
+        let is_new_process = is_blank || old_session != id.session;
+        let is_join = status.is_up() && is_new_process;
         let is_leave = was_up && status.state == MemberState::Left;
-        let is_join_or_leave = is_join || is_leave;
-        if is_join_or_leave {
+        if is_join || is_leave {
             self.churn.count(self.up, now);
         }
         if status.is_up() {
@@ -320,7 +334,15 @@ impl Members {
         if let Some(cause) = cause {
             self.causes.entry(id.index).or_insert(cause);
         }
-        self.change(id.index, |entry| entry.apply(id, status, endpoints));
+        self.uncount(id.index);
+        if is_new_process {
+            self.checkpoints.remove(&id.index);
+        }
+        self.at_mut(id.index)?.apply(id, status, endpoints);
+        self.count(id.index);
+        if let Some(number) = last_number {
+            self.raise_checkpoint(&id, number);
+        }
         self.peak = self.peak.max(self.up);
         let entry = self.at(id.index)?;
         let status = entry.status;
@@ -329,10 +351,11 @@ impl Members {
             id,
             status,
             was_up,
+            previous_state,
             previous,
             has_moved,
             changes_who_is_up: old_session != id.session || was_up != status.is_up(),
-            is_join_or_leave,
+            is_new_process,
             events: self.publish(id.index, old_view, now),
         })
     }
@@ -429,11 +452,11 @@ impl Members {
         let Some(entry) = self.at(index).filter(|entry| entry.is_up()) else { return };
         let hash = entry.hash();
         let session = entry.session;
-        let version = entry.version();
+        let progress = self.progress(entry);
         let answered = usize::from(entry.has_answered);
         self.up += 1;
         self.answered += answered;
-        self.digests.add(hash, session, version);
+        self.digests.add(hash, session, progress);
     }
 
     /// Takes a member out of all counts, if it is up.
@@ -441,11 +464,11 @@ impl Members {
         let Some(entry) = self.at(index).filter(|entry| entry.is_up()) else { return };
         let hash = entry.hash();
         let session = entry.session;
-        let version = entry.version();
+        let progress = self.progress(entry);
         let answered = usize::from(entry.has_answered);
         self.up -= 1;
         self.answered -= answered;
-        self.digests.subtract(hash, session, version);
+        self.digests.subtract(hash, session, progress);
     }
 
     /// Forgets a member.
@@ -456,7 +479,19 @@ impl Members {
         self.entries[index.place()] = None;
         self.tombstones.remove(&index);
         self.causes.remove(&index);
+        self.checkpoints.remove(&index);
         self.free.push(index.next());
+    }
+
+    /// A member has published messages up to this number. Returns whether that is new.
+    pub(crate) fn raise_checkpoint(&mut self, id: &Id, number: u64) -> bool {
+        if self.exactly(id).is_none_or(|entry| number <= self.progress(entry).checkpoint) {
+            return false;
+        }
+        self.uncount(id.index);
+        self.checkpoints.insert(id.index, number);
+        self.count(id.index);
+        true
     }
 
     /// A member has another record. Returns what users are told of it.

@@ -7,8 +7,8 @@ use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
 
 use super::*;
-use crate::types::{BucketBits, BucketSet, Digests, Id, NameHash, Status};
-use crate::wire::{Published, Stamp};
+use crate::types::{BucketBits, BucketSet, Digests, Id, NameHash, Progress, Status};
+use crate::wire::Published;
 use crate::{Endpoints, Event, Instant, MemberState, NodeName, Record, Session};
 
 const fn at(second: u64) -> Instant {
@@ -212,9 +212,9 @@ proptest! {
                 4 => members.note_answer(&id),
                 5 => {
                     let version = members.at(index).map_or(0, Entry::version) + n;
-                    let stamp = Stamp { session: id.session, version };
                     let (record, encoded) = (Record::nothing(), [].into());
-                    members.update_record(&id, Published { stamp, record, encoded }.into());
+                    members.update_record(&id, Published { version, record, encoded }.into());
+                    members.raise_checkpoint(&id, n);
                 }
                 _ => members.remove(index),
             }
@@ -223,7 +223,7 @@ proptest! {
             assert_eq!(members.answered(), up().filter(|entry| entry.has_answered).count());
             let mut digests = Digests::default();
             for entry in up() {
-                digests.add(entry.hash(), entry.id().session, entry.version());
+                digests.add(entry.hash(), entry.id().session, members.progress(entry));
             }
             assert_eq!(members.digests_of_others(), &digests);
             let hashes: Vec<NameHash> = members.iter().map(Entry::hash).collect();
@@ -275,6 +275,8 @@ fn forwarding_reaches_all_in_few_steps() {
     }
 }
 
+const FIRST_RECORD: Progress = Progress { version: 1, checkpoint: 0 };
+
 fn hash(n: u8) -> NameHash {
     NameHash::from_bytes([n; 16])
 }
@@ -287,11 +289,11 @@ proptest! {
     ) {
         let members: Vec<_> = members.into_iter().collect();
         let (mut once, mut other) = (Digests::default(), Digests::default());
-        members.iter().for_each(|m| once.add(hash(m.0), Session::from_u64(m.1), 1));
-        members.iter().rev().for_each(|m| other.add(hash(m.0), Session::from_u64(m.1), 1));
+        members.iter().for_each(|m| once.add(hash(m.0), Session::from_u64(m.1), FIRST_RECORD));
+        members.iter().rev().for_each(|m| other.add(hash(m.0), Session::from_u64(m.1), FIRST_RECORD));
         assert_eq!(once, other);
         let gone = &members[gone % members.len()];
-        other.subtract(hash(gone.0), Session::from_u64(gone.1), 1);
+        other.subtract(hash(gone.0), Session::from_u64(gone.1), FIRST_RECORD);
         assert_ne!(once.all, other.all);
         for members in [0, 2_000, 4_000, 8_000] {
             let bucket_bits = BucketBits::for_members(members);
@@ -308,7 +310,7 @@ proptest! {
 #[test]
 fn short_digests_differ_with_most_salts() {
     let mut ours = Digests::default();
-    ours.add(hash(1), Session::from_u64(1), 1);
+    ours.add(hash(1), Session::from_u64(1), FIRST_RECORD);
     let bucket_bits = BucketBits::for_members(10_000);
     let mut missed = 0;
     for salt in 0..4_096 {
@@ -323,7 +325,7 @@ fn short_digests_differ_with_most_salts() {
 fn every_part_of_an_identity_counts() {
     let digests = |n: u8, session: u64, version: u64| {
         let mut digests = Digests::default();
-        digests.add(hash(n), Session::from_u64(session), version);
+        digests.add(hash(n), Session::from_u64(session), Progress { version, checkpoint: 0 });
         digests.all.to_u64()
     };
     let all = [digests(1, 1, 1), digests(2, 1, 1), digests(1, 2, 1), digests(1, 1, 2), 0];

@@ -1,11 +1,17 @@
 //! Tombstones: the members that are down or have left, and which of them to forget first.
 
+use std::time::Duration;
+
 use super::{Entry, Members};
 use crate::MemberState;
 use crate::types::Id;
 
 /// The limit of tombstones in a small cluster.
 const MIN_TOMBSTONES: usize = 256;
+
+/// How long a member that has left counts as missing. It may have restarted, and not know this side: if all seeds
+/// restart at the same time, they find only each other.
+pub(crate) const RESTART_WINDOW: Duration = Duration::from_secs(20);
 
 impl Members {
     /// Returns the number of tombstones: members that are only remembered.

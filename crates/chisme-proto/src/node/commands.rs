@@ -5,7 +5,9 @@ use crate::context::{Spread, Timer};
 use crate::membership::Churn;
 use crate::types::{NameHash, Status};
 use crate::wire::Update;
-use crate::{Command, Event, Identity, MemberState, NodeName, Output, RecordEdit, RequestId};
+use crate::{
+    Command, Event, Identity, MemberState, NodeName, Output, PublishError, RecordEdit, RequestId,
+};
 
 impl Node {
     pub(super) fn handle_command(&mut self, command: Command) {
@@ -31,8 +33,11 @@ impl Node {
                 self.run(|components, cx| components.security.change_keys(request, change, cx));
             }
             Command::EditRecord { request, edit } => self.edit_record(request, edit),
-            Command::Publish { request, topic, data, kind } => self.run(|components, cx| {
-                components.pubsub.publish(request, topic, data, kind, cx);
+            Command::Publish { request, .. } if self.phase == Phase::Leaving => {
+                self.output(Output::Published { request, result: Err(PublishError::Stopped) });
+            }
+            Command::Publish { request, topic, data } => self.run(|components, cx| {
+                components.pubsub.publish(request, &topic, &data, cx);
             }),
             Command::SetClock(unix_millis) => self.local.clock.set(unix_millis, self.now),
             Command::SetAddresses { endpoints, all } => self.move_to(endpoints, all),
@@ -57,7 +62,11 @@ impl Node {
     fn leave(&mut self) {
         if self.phase == Phase::Running {
             self.phase = Phase::Leaving;
-            self.run(|components, cx| components.leave.start(cx));
+            self.run(|components, cx| {
+                components.pubsub.stop(cx);
+                components.broadcast.forward_items(cx);
+                components.leave.start(components.pubsub.last_number(), cx);
+            });
         }
     }
 

@@ -277,6 +277,7 @@ impl Components {
             }
         }
         let body = Body::Relay(Relay::From(author.short_id(), message));
-        cx.send_now(target.id(), body, Transmission::Plain);
+        // This relay may be all that the target hears of the cluster (`reader_behind_a_single_link_gets_the_message`).
+        cx.send_now(target.id(), body, Transmission::WithDigest);
     }
 }

@@ -17,7 +17,11 @@ impl Node {
             Some(entry) => Id { session: update.session, index: entry.id().index },
             None => self.members.insert(update.name.clone(), update.session, update.endpoints),
         };
-        let details = Details { endpoints: Some(update.endpoints), cause: update.cause().cloned() };
+        let details = Details {
+            endpoints: Some(update.endpoints),
+            cause: update.cause().cloned(),
+            last_number: update.last_number(),
+        };
         self.apply_update(id, update.status(), details, spread);
         id
     }
@@ -29,13 +33,19 @@ impl Node {
 
     /// Marks a member as down, and spreads that.
     pub(super) fn declare_down(&mut self, id: Id, incarnation: Incarnation, cause: DownCause) {
-        let details = Details { endpoints: None, cause: Some(cause) };
+        let details = Details { cause: Some(cause), ..Details::default() };
         self.apply_update(id, Status::new(MemberState::Down, incarnation), details, Spread::Yes);
     }
 
     /// Changes the status of a member, unless what is known has precedence. The member table decides that. Then foca and the
     /// other components follow.
-    fn apply_update(&mut self, id: Id, status: Status, details: Details, spread: Spread) {
+    pub(super) fn apply_update(
+        &mut self,
+        id: Id,
+        status: Status,
+        details: Details,
+        spread: Spread,
+    ) {
         let Some(mut change) = self.members.apply(id, status, details, self.now) else { return };
         if !change.was_up && status.is_up() && self.members.up() > self.config.max_members {
             self.note_over_limit();
@@ -111,6 +121,7 @@ impl Components {
         if spread == Spread::Yes {
             self.broadcast.spread(change, cx);
         }
+        self.quorum.on_change(change, cx);
         self.pubsub.on_change(change, cx);
         reconnect::on_change(change, cx);
         let is_up = change.status.is_up();

@@ -65,11 +65,12 @@ impl Node {
     pub(super) fn start_session_above(&mut self, known: Session) {
         self.local.session = known.above(self.rng.random());
         self.local.incarnation = 0;
+        self.local.progress.checkpoint = 0;
         tracing::info!(session = %self.local.session, "this node takes a new session");
         self.run(|components, cx| {
             components.swim.restart(cx);
             components.broadcast.spread_own_update(cx);
-            components.metadata.restart(cx);
+            components.metadata.start(cx);
             components.pubsub.restart(cx);
             components.anti_entropy.view_changed(cx);
             components.join.restart(cx);

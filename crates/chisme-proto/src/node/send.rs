@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use super::Node;
 use crate::context::{Carrier, Transmission};
 use crate::types::Id;
-use crate::wire::{Body, MessageBody};
+use crate::wire::{Body, ContentKind, Item};
 use crate::{Event, Output, Session};
 
 /// The limit of datagrams that wait for the driver. Others are dropped and counted.
@@ -46,12 +46,8 @@ impl Node {
         let bytes = self.run(|components, cx| components.security.seal(to.session, body, None, cx));
         match path {
             Some(to) => self.output(Output::Transmit { to, bytes, probe: None }),
-            // Its place is for membership. The message comes on another way, or is repeated.
-            None if matches!(
-                body,
-                Body::Message(MessageBody::New(_) | MessageBody::Repeated(_))
-            ) =>
-            {
+            // The few places are for membership. The message comes on another way, or is repeated.
+            None if carries_message(body) => {
                 self.run(|components, cx| components.paths.search(to, cx));
             }
             None => self.run(|components, cx| components.paths.hold(to, bytes, cx)),
@@ -79,7 +75,9 @@ impl Node {
         let mut digest = None;
         let mut probe = None;
         match transmission {
-            Transmission::Periodic => digest = Some(self.run(|_, cx| cx.cluster_digest().to_u64())),
+            Transmission::WithDigest => {
+                digest = Some(self.run(|_, cx| cx.cluster_digest().to_u64()))
+            }
             Transmission::Watched(id) => probe = Some(id),
             Transmission::Plain | Transmission::Reply(_) => {}
         }
@@ -95,4 +93,9 @@ impl Node {
     pub(super) const fn apply_mtu(&mut self) {
         self.local.mtu = self.components.mtu.mtu;
     }
+}
+
+fn carries_message(body: &Body<'_>) -> bool {
+    let Body::Transfer(items) = body else { return false };
+    items.iter().any(|item| matches!(item, Item::New(new) if new.id.kind == ContentKind::Message))
 }

@@ -12,12 +12,10 @@ impl Node {
         let Some(late) = self.timers.shift_if_late(self.now) else { return false };
         self.counters.freezes += 1;
         self.local.health.note_stop(late);
-        self.components.pubsub.shift(late);
         if late >= LONG_STALL_THRESHOLD {
             // The others may have moved. After each short stop, a look-up would make an overloaded host slower.
             self.timers.set_earlier(Timer::Seeds, self.now);
-            // They may also have sent more messages than the socket holds.
-            self.timers.set_earlier(Timer::MessageNumbers, self.now);
+            self.run(|components, cx| components.pubsub.resumed(cx));
         }
         tracing::warn!(late_ms = late.as_millis(), "the process was stopped; deadlines moved");
         true
@@ -43,6 +41,9 @@ impl Node {
             Timer::Verifier => self.run(Components::run_verifier),
             Timer::Gossip => self.run(|components, cx| components.swim.gossip(cx)),
             Timer::Forward => self.run(|components, cx| components.broadcast.forward(cx)),
+            Timer::ForwardItems => {
+                self.run(|components, cx| components.broadcast.forward_items(cx))
+            }
             Timer::Reconnect => {
                 self.run(|_, cx| reconnect::due(cx));
                 self.forget_old_tombstones();
@@ -54,11 +55,14 @@ impl Node {
             Timer::Pages(index) => {
                 self.run(|components, cx| components.anti_entropy.pages_due(index, cx));
             }
-            Timer::Records => self.records_due(),
-            Timer::Messages => self.run(|components, cx| components.pubsub.due(cx)),
-            Timer::MessageNumbers => {
-                self.run(|components, cx| components.pubsub.announce_numbers(cx));
-            }
+            Timer::Record => self.publish_record(),
+            Timer::Fetch => self.run(Components::send_requests),
+            Timer::Publish => self.run(|components, cx| components.pubsub.publish_due(cx)),
+            Timer::Checkpoint => self.announce_checkpoint(),
+            Timer::Gaps => self.run(|components, cx| components.pubsub.gaps_due(cx)),
+            Timer::Missed => self.run(|components, cx| components.pubsub.missed_due(cx)),
+            // The state follows after this input.
+            Timer::FormerPeers => {}
             Timer::Leave => self.run(|components, cx| components.leave.due(cx)),
             Timer::Quorum => self.run(|components, cx| components.quorum.due(cx)),
             Timer::Paths => {
@@ -90,14 +94,5 @@ impl Node {
                 }
             }
         }
-    }
-
-    fn records_due(&mut self) {
-        if let Some(published) = self.run(|components, cx| components.metadata.publish(cx)) {
-            self.local.record_version = published.stamp.version;
-            self.local.record_len = published.len();
-            self.components.anti_entropy.note_change(self.now);
-        }
-        self.run(|components, cx| components.metadata.due(cx));
     }
 }

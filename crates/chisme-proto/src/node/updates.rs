@@ -1,14 +1,14 @@
-//! What a member says of others: broadcast updates, pages of the member table, and records.
+//! What a member says of others: broadcast updates, and pages of the member table.
 //!
 //! Admission checks each update before it changes the member table.
 
 use super::Node;
 use crate::context::Spread;
 use crate::detector::verifier::Evidence;
+use crate::membership::Peer;
 use crate::membership::admission::Verdict;
-use crate::membership::{Entry, Peer};
 use crate::types::Id;
-use crate::wire::{MessageBody, RecordBody, SyncBody, SyncPage, Update, parse_updates};
+use crate::wire::{SyncBody, SyncPage, Update, parse_updates};
 use crate::{DownReason, MemberState, Rejection};
 
 /// How an update has reached this node.
@@ -160,7 +160,9 @@ impl Node {
             let before = self.members.digests_of_others().all;
             self.apply_page(page, peer);
             has_changed = before != self.members.digests_of_others().all;
-            self.run(|components, cx| components.metadata.handle_page(page, from, cx));
+            for row in &page.rows {
+                self.handle_progress(row, from);
+            }
         }
         self.run(|components, cx| {
             components.anti_entropy.handle_body(body, from, peer, has_changed, cx)
@@ -184,26 +186,5 @@ impl Node {
             };
             self.handle_update(update, by, Source::Page, spread);
         }
-    }
-
-    pub(super) fn handle_record(&mut self, peer: &Peer, body: &RecordBody) {
-        let Some(from) = self.run(|_, cx| cx.sender(peer).map(Entry::id)) else {
-            self.counters.records_refused += 1;
-            return;
-        };
-        let records = self.run(|components, cx| components.metadata.handle_parts(&body.parts, cx));
-        for (owner, record) in records {
-            let event = self.members.update_record(&owner, record);
-            self.components.anti_entropy.note_change(self.now);
-            self.publish(event);
-        }
-        self.run(|components, cx| components.metadata.answer(body, from, peer.from, cx));
-    }
-
-    pub(super) fn handle_message(&mut self, peer: &Peer, body: MessageBody) {
-        self.run(|components, cx| match cx.sender(peer).map(Entry::id) {
-            Some(from) => components.pubsub.handle_body(body, from, peer, cx),
-            None => cx.counters.messages_refused += 1,
-        });
     }
 }

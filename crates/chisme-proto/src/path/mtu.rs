@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use crate::Instant;
 use crate::context::MtuSignal;
-use crate::wire::envelope::MAX_DATAGRAM;
+use crate::wire::envelope::{MAX_DATAGRAM, MIN_DATAGRAM};
 
 /// The datagram lengths to which a node falls back, one after the other.
-const FALLBACK_LENGTHS: [usize; 2] = [1_000, 750];
+const FALLBACK_LENGTHS: [usize; 2] = [1_000, MIN_DATAGRAM];
 
 /// A requested page counts as lost after this time.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(1);

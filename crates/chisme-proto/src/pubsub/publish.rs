@@ -1,250 +1,252 @@
-//! Publishes the messages of this node: divides long ones into parts, and sends them again until others have them.
+//! Publishes the messages of this node, sends them again until members confirm them, and announces checkpoints.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::log::MESSAGE_RETENTION;
-use super::{Bundles, PubSub, Stream};
-use crate::context::{Context, Timer};
-use crate::membership::Entry;
-use crate::types::{Id, Index, MAX_LATEST_MESSAGE_BYTES, MAX_MESSAGE_BYTES, MAX_TOPIC_BYTES};
-use crate::wire::{MAX_MESSAGE_NUMBER, MAX_PART_BYTES, MessagePart, Origin, encoded_len};
-use crate::{Instant, MessageKind, Output, PublishError, RequestId};
+use super::PubSub;
+use super::missed::Doubt;
+use crate::context::{Action, Context, Timer};
+use crate::membership::{Entry, RunTime};
+use crate::types::{Id, Index, MAX_MESSAGE_BYTES, MAX_TOPIC_BYTES};
+use crate::wire::{Checkpoint, ContentId, Item, message_to_bytes};
+use crate::{Instant, NodeState, Output, PublishError, RequestId, Usage};
 
-/// The limit of messages of this node that wait until others have them.
-pub(super) const MAX_IN_FLIGHT: usize = 64;
+/// The limit of messages of this node that wait for the join or for their confirmation.
+const MAX_IN_FLIGHT: usize = 64;
 
-/// How long a message may be under way, and how often it is sent again.
-const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a message waits for the join, and then for its confirmation.
+const PUBLISH_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRANSMIT_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How many members must have a message. After a while one is enough, because others may be frozen, or have no path to this node.
 const CONFIRMATIONS: usize = 2;
 const SINGLE_CONFIRMATION_AFTER: Duration = Duration::from_secs(1);
 
-/// How long a node tries to learn the latest messages of the others before it publishes its own first one.
-const LATEST_SYNC_TIMEOUT: Duration = Duration::from_secs(2);
+/// How soon a checkpoint follows a message, and the minimum time between two checkpoints. Each checkpoint changes the
+/// digests of all members.
+const CHECKPOINT_DELAY: Duration = Duration::from_millis(300);
+const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(2);
 
-/// A message of this node.
-#[derive(Debug)]
-pub(super) struct InFlight {
-    request: RequestId,
-    pub(super) since: Instant,
-    sent: Instant,
-    /// For each part, the members that have it.
-    parts: Vec<Vec<Index>>,
+/// The messages of this node that have no answer yet.
+#[derive(Debug, Default)]
+pub(super) struct Outbox {
+    /// It goes on in a new session, so that readers see a gap where the messages of the old session are.
+    last_number: u64,
+    /// The messages that wait while this node is joining, the oldest first.
+    waiting: Vec<Waiting>,
+    /// The messages that wait for their confirmation, by number.
+    in_flight: BTreeMap<u64, InFlight>,
+    next_checkpoint: Instant,
 }
 
-/// A latest message of a node that does not know the present one yet.
 #[derive(Debug)]
-pub(super) struct DeferredLatest {
+struct Waiting {
     request: RequestId,
-    since: Instant,
-    topic: String,
-    data: Vec<u8>,
+    since: RunTime,
+    bytes: Vec<u8>,
+}
+
+#[derive(Debug)]
+struct InFlight {
+    request: RequestId,
+    since: RunTime,
+    retransmit_at: Instant,
+    confirmed_by: Vec<Index>,
+}
+
+impl Outbox {
+    pub(super) fn usage(&self) -> Usage {
+        Usage::new("messages_in_flight", self.len(), MAX_IN_FLIGHT)
+    }
+
+    fn len(&self) -> usize {
+        self.waiting.len() + self.in_flight.len()
+    }
 }
 
 impl InFlight {
-    /// Returns whether enough members have a part of the message.
-    fn is_confirmed(&self, part: &[Index], cx: &Context<'_>) -> bool {
-        let has_waited = cx.now.saturating_since(self.since) >= SINGLE_CONFIRMATION_AFTER;
-        let wanted = if has_waited { 1 } else { CONFIRMATIONS };
-        part.len() >= wanted.min(cx.members.up())
+    fn is_confirmed(&self, cx: &Context<'_>) -> bool {
+        let has_waited = cx.run_time() - self.since >= SINGLE_CONFIRMATION_AFTER;
+        let wanted = if has_waited { 1 } else { cx.members.up().clamp(1, CONFIRMATIONS) };
+        self.confirmed_by.len() >= wanted
     }
 }
 
 impl PubSub {
-    /// Publishes a message. The answer comes when two neighbours have it, or one after a second.
+    /// Returns the number of the last message of this node, or 0.
+    pub(crate) const fn last_number(&self) -> u64 {
+        self.outbox.last_number
+    }
+
+    /// Publishes a message. Answers with [`Output::Published`].
     pub(crate) fn publish(
         &mut self,
         request: RequestId,
-        topic: String,
-        data: Vec<u8>,
-        kind: MessageKind,
+        topic: &str,
+        data: &[u8],
         cx: &mut Context<'_>,
     ) {
-        let is_early = !self.rounds.knows_latest && cx.members.up() > 0;
-        if kind == MessageKind::Latest && is_early && self.deferred.len() < MAX_IN_FLIGHT {
-            self.deferred.push(DeferredLatest { request, since: cx.now, topic, data });
-            return cx.timers.set_earlier(Timer::Messages, cx.now);
-        }
-        self.publish_now(request, topic, &data, kind, cx);
-    }
-
-    /// Publishes the latest messages that wait, as soon as this node knows those of the others. Otherwise an older one with a
-    /// higher version would replace them.
-    pub(super) fn publish_deferred(&mut self, cx: &mut Context<'_>) {
-        let Some(first) = self.deferred.first() else { return };
-        let is_late = cx.now.saturating_since(first.since) >= LATEST_SYNC_TIMEOUT;
-        if !self.rounds.knows_latest && !is_late {
-            if let Some(member) = cx.members.random_reached(cx.rng).map(Entry::id) {
-                self.request_streams(member, 0, cx);
-            }
-            return cx.timers.set_earlier(Timer::Messages, cx.now + RETRANSMIT_INTERVAL);
-        }
-        for DeferredLatest { request, topic, data, .. } in std::mem::take(&mut self.deferred) {
-            self.publish_now(request, topic, &data, MessageKind::Latest, cx);
-        }
-    }
-
-    fn publish_now(
-        &mut self,
-        request: RequestId,
-        topic: String,
-        data: &[u8],
-        kind: MessageKind,
-        cx: &mut Context<'_>,
-    ) {
-        let parts = match self.prepare(topic, data, kind, cx) {
-            Ok(parts) => parts,
-            Err(error) => return cx.output(Output::Published { request, result: Err(error) }),
-        };
-        let origin = Origin::of(cx.local);
-        let first = self.streams.get(&origin).map_or(0, |stream| stream.last) + 1;
-        let count = parts.len();
-        if !self.streams.contains_key(&origin) {
-            self.insert(origin, Stream::new(cx.local.name.clone(), cx.now), cx);
-        }
-        if let Some(stream) = self.streams.get_mut(&origin) {
-            stream.last += count as u64;
-            stream.needed_until = cx.now + MESSAGE_RETENTION;
-        }
-        for part in parts {
-            self.log.add(part, cx.now);
-        }
-        self.deliver(origin, cx);
-        cx.counters.messages_published += 1;
-        if cx.members.up() == 0 {
-            return cx.output(Output::Published { request, result: Ok(()) });
-        }
-        let in_flight =
-            InFlight { request, since: cx.now, sent: cx.now, parts: vec![Vec::new(); count] };
-        self.in_flight.insert(first, in_flight);
-        cx.timers.set_earlier(Timer::Messages, cx.now + RETRANSMIT_INTERVAL);
-        for number in first..first + count as u64 {
-            self.forward_soon(origin, number, cx);
-        }
-        self.rounds.begin_again(cx);
-    }
-
-    /// Returns the parts of the next message of this node, or why it cannot be sent.
-    fn prepare(
-        &self,
-        topic: String,
-        data: &[u8],
-        kind: MessageKind,
-        cx: &Context<'_>,
-    ) -> Result<Vec<MessagePart>, PublishError> {
         if topic.is_empty() || topic.len() > MAX_TOPIC_BYTES {
-            return Err(PublishError::Topic);
+            return answer(request, Err(PublishError::Topic), cx);
         }
         let len = topic.len() + data.len();
         if len > MAX_MESSAGE_BYTES {
-            return Err(PublishError::TooLong(len));
+            return answer(request, Err(PublishError::TooLong(len)), cx);
         }
-        if self.in_flight.len() >= MAX_IN_FLIGHT {
-            return Err(PublishError::Busy);
+        if self.outbox.len() >= MAX_IN_FLIGHT {
+            return answer(request, Err(PublishError::Busy), cx);
         }
-        let mut version = 0;
-        if kind == MessageKind::Latest {
-            if len > MAX_LATEST_MESSAGE_BYTES {
-                return Err(PublishError::LatestTooLong(len));
-            }
-            if !self.latest.has_room(&topic, len) {
-                return Err(PublishError::TooManyTopics);
-            }
-            version = self.latest.next_version(&topic);
-            if version >= MAX_MESSAGE_NUMBER {
-                // A faulty member has made up the last one. Others would refuse the next.
-                return Err(PublishError::TooManyTopics);
+        let bytes = message_to_bytes(topic, data);
+        self.outbox.waiting.push(Waiting { request, since: cx.run_time(), bytes });
+        self.send_waiting(cx);
+    }
+
+    /// Sends the messages that wait, or fails them, unless this node is joining.
+    pub(super) fn send_waiting(&mut self, cx: &mut Context<'_>) {
+        if cx.local.state != NodeState::Joining {
+            for Waiting { request, bytes, .. } in std::mem::take(&mut self.outbox.waiting) {
+                self.send(request, bytes, cx);
             }
         }
-        let origin = Origin::of(cx.local);
-        let number = self.streams.get(&origin).map_or(0, |stream| stream.last) + 1;
-        let mut part = MessagePart {
-            origin,
-            number,
-            parts_before: 0,
-            parts_after: 0,
-            version,
-            topic,
-            data: Box::default(),
+        if self.outbox.len() > 0 {
+            cx.timers.set_earlier(Timer::Publish, cx.now + RETRANSMIT_INTERVAL);
+        }
+    }
+
+    fn send(&mut self, request: RequestId, bytes: Vec<u8>, cx: &mut Context<'_>) {
+        if cx.local.state == NodeState::CutOff {
+            return answer(request, Err(PublishError::CutOff), cx);
+        }
+        self.outbox.last_number += 1;
+        let id = ContentId::message(cx.local.origin(), self.outbox.last_number);
+        cx.counters.messages_published += 1;
+        cx.act(Action::BroadcastItems(Item::broadcast_of(id, &bytes)));
+        self.log.add(id, bytes.into(), cx.now);
+        self.deliver(&cx.local.name, &id, cx);
+        self.schedule_checkpoint(cx);
+        if cx.members.up() == 0 {
+            return answer(request, Ok(()), cx);
+        }
+        let in_flight = InFlight {
+            request,
+            since: cx.run_time(),
+            retransmit_at: cx.now + RETRANSMIT_INTERVAL,
+            confirmed_by: Vec::new(),
         };
-        if kind == MessageKind::Latest {
-            part.data = data.into();
-            // It also travels with the name of this node.
-            let name_len = 2 + cx.local.name.as_str().len();
-            let fits = encoded_len(&part) + name_len <= Bundles::room(cx);
-            return if fits { Ok(vec![part]) } else { Err(PublishError::LatestTooLong(len)) };
-        }
-        let room = MAX_PART_BYTES - part.topic.len();
-        let count = data.len().div_ceil(room).max(1);
-        let mut parts = Vec::new();
-        for before in 0..count {
-            let end = data.len().min((before + 1) * room);
-            part.data = data[before * room..end].into();
-            part.parts_before = u8::try_from(before).unwrap_or(u8::MAX);
-            part.parts_after = u8::try_from(count - 1 - before).unwrap_or(u8::MAX);
-            parts.push(part.clone());
-            part.number += 1;
-        }
-        Ok(parts)
+        self.outbox.in_flight.insert(id.number, in_flight);
     }
 
-    /// A member has messages of this node.
-    pub(super) fn acknowledged(&mut self, numbers: &[u64], from: Id, cx: &mut Context<'_>) {
-        for &number in numbers {
-            let mut up_to = self.in_flight.range_mut(..=number);
-            let Some((&first, message)) = up_to.next_back() else { continue };
-            let Some(has_part) = message.parts.get_mut((number - first) as usize) else { continue };
-            if !has_part.contains(&from.index) {
-                has_part.push(from.index);
-            }
-            if message.parts.iter().all(|part| message.is_confirmed(part, cx)) {
-                let request = message.request;
-                self.in_flight.remove(&first);
-                cx.output(Output::Published { request, result: Ok(()) });
-            }
+    /// A member has a message of this node.
+    pub(crate) fn acknowledged(&mut self, number: u64, by: Id, cx: &mut Context<'_>) {
+        let Some(message) = self.outbox.in_flight.get_mut(&number) else { return };
+        if !message.confirmed_by.contains(&by.index) {
+            message.confirmed_by.push(by.index);
+        }
+        if message.is_confirmed(cx) {
+            answer(message.request, Ok(()), cx);
+            self.outbox.in_flight.remove(&number);
         }
     }
 
-    /// Sends messages of this node again that too few members have.
-    pub(super) fn repeat(&mut self, cx: &mut Context<'_>) {
-        let origin = Origin::of(cx.local);
-        let mut ended = Vec::new();
-        let mut again = Vec::new();
-        for (&first, message) in &mut self.in_flight {
-            let lacking = message.parts.iter().zip(first..);
-            let lacking = lacking.filter(|(part, _)| !message.is_confirmed(part, cx));
-            let lacking: Vec<u64> = lacking.map(|(_, number)| number).collect();
-            if lacking.is_empty() {
-                ended.push((first, Ok(())));
-            } else if cx.now.saturating_since(message.since) >= CONFIRMATION_TIMEOUT {
-                ended.push((first, Err(PublishError::NotConfirmed)));
-            } else if cx.now.saturating_since(message.sent) >= RETRANSMIT_INTERVAL {
-                message.sent = cx.now;
-                again.extend(lacking);
-            }
+    /// Answers the messages whose time is over, and sends the others again.
+    pub(crate) fn publish_due(&mut self, cx: &mut Context<'_>) {
+        let now = cx.run_time();
+        for late in self.outbox.waiting.extract_if(.., |one| now - one.since >= PUBLISH_TIMEOUT) {
+            answer(late.request, Err(PublishError::NotJoined), cx);
         }
-        for (first, result) in ended {
-            if let Some(InFlight { request, .. }) = self.in_flight.remove(&first) {
-                cx.output(Output::Published { request, result });
+        self.outbox.in_flight.retain(|_, message| {
+            if message.is_confirmed(cx) {
+                answer(message.request, Ok(()), cx);
+                return false;
             }
-        }
-        for number in again {
-            // A long message may need more time than that for its first way.
-            if !self.pending.contains(&(origin, number)) {
-                self.forward_soon(origin, number, cx);
+            if now - message.since >= PUBLISH_TIMEOUT {
+                answer(message.request, Err(PublishError::NotConfirmed), cx);
+                return false;
             }
-        }
-        if !self.in_flight.is_empty() {
-            cx.timers.set_earlier(Timer::Messages, cx.now + RETRANSMIT_INTERVAL);
+            true
+        });
+        self.retransmit(cx);
+        if self.outbox.len() > 0 {
+            cx.timers.set(Timer::Publish, cx.now + RETRANSMIT_INTERVAL);
         }
     }
 
-    /// This node has another session, in which its numbers begin again.
+    /// Sends unconfirmed messages to the neighbours again, and to the member that this node has heard last: that may be
+    /// the only one that it reaches.
+    fn retransmit(&mut self, cx: &mut Context<'_>) {
+        let mut items = Vec::new();
+        for (number, message) in &mut self.outbox.in_flight {
+            let id = ContentId::message(cx.local.origin(), *number);
+            if message.retransmit_at <= cx.now
+                && let Some(bytes) = self.log.get(&id)
+            {
+                message.retransmit_at = cx.now + RETRANSMIT_INTERVAL;
+                items.extend(Item::broadcast_of(id, bytes));
+            }
+        }
+        if items.is_empty() {
+            return;
+        }
+        let mut receivers = cx.members.neighbours(cx.local.hash);
+        let last_heard = cx.local.health.last_sender().and_then(|hash| cx.members.find(hash));
+        if let Some(member) = last_heard.filter(|member| member.is_up()).map(Entry::id)
+            && !receivers.contains(&member)
+        {
+            receivers.push(member);
+        }
+        for to in receivers {
+            cx.act(Action::SendItems { to, items: items.clone() });
+        }
+    }
+
+    fn schedule_checkpoint(&self, cx: &mut Context<'_>) {
+        let at = self.outbox.next_checkpoint.max(cx.now + CHECKPOINT_DELAY);
+        cx.timers.set_earlier(Timer::Checkpoint, at);
+    }
+
+    /// Broadcasts the number of the last message before those in flight, and returns it. A newcomer that skipped a message in
+    /// flight could not confirm it.
+    pub(crate) fn announce_checkpoint(&mut self, cx: &mut Context<'_>) -> u64 {
+        let mut number = self.outbox.last_number;
+        if let Some(first_in_flight) = self.outbox.in_flight.keys().next() {
+            number = first_in_flight - 1;
+        }
+        if number > cx.local.progress.checkpoint {
+            self.outbox.next_checkpoint = cx.now + CHECKPOINT_INTERVAL;
+            let checkpoint =
+                Checkpoint { name: cx.local.name.clone(), session: cx.local.session, number };
+            cx.act(Action::BroadcastItems(vec![Item::Checkpoint(checkpoint)]));
+        }
+        if number < self.outbox.last_number {
+            self.schedule_checkpoint(cx);
+        }
+        number
+    }
+
+    /// This node has taken a new session.
     pub(crate) fn restart(&mut self, cx: &mut Context<'_>) {
-        for (_, InFlight { request, .. }) in std::mem::take(&mut self.in_flight) {
-            cx.output(Output::Published { request, result: Err(PublishError::NotConfirmed) });
+        self.fail_in_flight(cx);
+        self.missed.report(Doubt::NewSession, cx);
+        if self.outbox.last_number > 0 {
+            self.schedule_checkpoint(cx);
         }
     }
+
+    /// This node leaves, and reads no further confirmations.
+    pub(crate) fn stop(&mut self, cx: &mut Context<'_>) {
+        self.fail_in_flight(cx);
+        for Waiting { request, .. } in std::mem::take(&mut self.outbox.waiting) {
+            answer(request, Err(PublishError::Stopped), cx);
+        }
+    }
+
+    fn fail_in_flight(&mut self, cx: &mut Context<'_>) {
+        for InFlight { request, .. } in std::mem::take(&mut self.outbox.in_flight).into_values() {
+            answer(request, Err(PublishError::NotConfirmed), cx);
+        }
+    }
+}
+
+fn answer(request: RequestId, result: Result<(), PublishError>, cx: &mut Context<'_>) {
+    cx.output(Output::Published { request, result });
 }

@@ -23,19 +23,28 @@ const MAX_BUCKET_BITS: u8 = 3;
 /// The limit of members in one bucket, on average. It holds for up to 8,192 members.
 const MEMBERS_PER_BUCKET: usize = 16;
 
+/// What a member has published in its session. Each number is 0 at first.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Progress {
+    /// The version of its record.
+    pub(crate) version: u64,
+    /// The last message number that it has announced. It follows the messages every few seconds.
+    pub(crate) checkpoint: u64,
+}
+
 /// The digest of several members.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Digest(u64);
 
 impl Digest {
-    /// Adds a member, with the version of its record that is known.
-    pub(crate) const fn add(&mut self, hash: NameHash, session: Session, version: u64) {
-        self.0 = self.0.wrapping_add(of_member(hash, session, version));
+    /// Adds a member, with what it has published.
+    pub(crate) const fn add(&mut self, hash: NameHash, session: Session, progress: Progress) {
+        self.0 = self.0.wrapping_add(of_member(hash, session, progress));
     }
 
     /// Takes out a member that was added like this.
-    const fn subtract(&mut self, hash: NameHash, session: Session, version: u64) {
-        self.0 = self.0.wrapping_sub(of_member(hash, session, version));
+    const fn subtract(&mut self, hash: NameHash, session: Session, progress: Progress) {
+        self.0 = self.0.wrapping_sub(of_member(hash, session, progress));
     }
 
     pub(crate) const fn to_u64(self) -> u64 {
@@ -62,16 +71,16 @@ impl Default for Digests {
 }
 
 impl Digests {
-    /// Adds a member, with the version of its record that is known.
-    pub(crate) const fn add(&mut self, hash: NameHash, session: Session, version: u64) {
-        self.all.add(hash, session, version);
-        self.buckets[FINEST_BUCKETS.bucket(hash.high())].add(hash, session, version);
+    /// Adds a member, with what it has published.
+    pub(crate) const fn add(&mut self, hash: NameHash, session: Session, progress: Progress) {
+        self.all.add(hash, session, progress);
+        self.buckets[FINEST_BUCKETS.bucket(hash.high())].add(hash, session, progress);
     }
 
     /// Takes out a member that was added like this.
-    pub(crate) const fn subtract(&mut self, hash: NameHash, session: Session, version: u64) {
-        self.all.subtract(hash, session, version);
-        self.buckets[FINEST_BUCKETS.bucket(hash.high())].subtract(hash, session, version);
+    pub(crate) const fn subtract(&mut self, hash: NameHash, session: Session, progress: Progress) {
+        self.all.subtract(hash, session, progress);
+        self.buckets[FINEST_BUCKETS.bucket(hash.high())].subtract(hash, session, progress);
     }
 
     /// Returns the digests as they travel. The salt should be random: two different digests may look equal, but not with every
@@ -185,10 +194,11 @@ impl BucketSet {
     }
 }
 
-/// Returns the digest of one member, with one version of its record. Only members send digests, so it protects
+/// Returns the digest of one member, with what it has published. Only members send digests, so it protects
 /// against chance, not against forgery.
-const fn of_member(hash: NameHash, session: Session, version: u64) -> u64 {
-    mix(mix(mix(hash.high()) ^ session.to_u64()) ^ version)
+const fn of_member(hash: NameHash, session: Session, progress: Progress) -> u64 {
+    let published = progress.version ^ progress.checkpoint.rotate_left(32);
+    mix(mix(mix(hash.high()) ^ session.to_u64()) ^ published)
 }
 
 /// The finaliser of SplitMix64 (Steele, Lea, Flood 2014, figure 16).

@@ -8,25 +8,8 @@ use crate::{NodeName, Session};
 /// The longest message, in bytes of topic and data together.
 pub const MAX_MESSAGE_BYTES: usize = 16 * 1024;
 
-/// The longest latest message, in bytes of topic and data together. It fits one datagram, unless the names of the members have
-/// more than 80 bytes.
-pub const MAX_LATEST_MESSAGE_BYTES: usize = 1_000;
-
 /// The longest topic of a message, in bytes.
 pub const MAX_TOPIC_BYTES: usize = 128;
-
-/// The limit of topics with a latest message, and of the bytes of these messages together.
-pub const MAX_LATEST_TOPICS: usize = 256;
-pub(crate) const MAX_LATEST_BYTES: usize = 64 * 1024;
-
-/// Whether a message replaces an earlier one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MessageKind {
-    /// It goes to the members that are up now.
-    Once,
-    /// It replaces the latest message of its topic. Later subscribers and newcomers get it first.
-    Latest,
-}
 
 /// A message that a member has published.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,14 +19,12 @@ pub struct Message {
     pub from: NodeName,
     /// The session of the member when it published the message.
     pub session: Session,
-    /// The number of the message in that session, from 1.
+    /// The number of the message, from 1. It goes on if a running process takes a new session.
     pub number: u64,
     /// The topic.
     pub topic: Arc<str>,
     /// The content.
     pub data: Arc<[u8]>,
-    /// Whether later subscribers and newcomers get it first.
-    pub kind: MessageKind,
 }
 
 impl Message {
@@ -58,47 +39,44 @@ impl Message {
 pub enum Received {
     /// A message.
     Message(Message),
-    /// Messages of this member are missing, of any topic. Later ones follow.
-    Missed {
-        /// The member.
-        from: NodeName,
-    },
+    /// Messages may be missing before this point, of any sender and topic. Reload whatever the messages keep up to date.
+    Missed,
 }
 
-impl Received {
-    /// Returns the member that has sent the message, or whose messages are missing.
-    pub const fn from(&self) -> &NodeName {
-        match self {
-            Self::Message(message) => &message.from,
-            Self::Missed { from } => from,
-        }
-    }
-}
-
-/// Why a message was not published, or perhaps not.
+/// Why publishing a message failed. [`may_have_been_delivered`](Self::may_have_been_delivered) tells the two kinds apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum PublishError {
     /// The topic is empty or too long.
-    #[error("a topic has 1 to {MAX_TOPIC_BYTES} bytes")]
+    #[error("the message was not sent: its topic must have 1 to {MAX_TOPIC_BYTES} bytes")]
     Topic,
     /// The message has more than [`MAX_MESSAGE_BYTES`].
     #[error(
-        "a message may have {MAX_MESSAGE_BYTES} bytes with its topic, this one has {0}: send the name of the data instead"
+        "the message was not sent: it may have {MAX_MESSAGE_BYTES} bytes with its topic, this one has {0}; send the name of the data instead"
     )]
     TooLong(usize),
-    /// The latest message has more than [`MAX_LATEST_MESSAGE_BYTES`].
-    #[error(
-        "a latest message may have {MAX_LATEST_MESSAGE_BYTES} bytes with its topic, fewer if the name of the node is long, and this one has {0}: send the name of the data instead"
-    )]
-    LatestTooLong(usize),
-    /// Too many topics have a latest message, or these are too long together.
-    #[error("at most {MAX_LATEST_TOPICS} topics can have a latest message, of 64 KiB together")]
-    TooManyTopics,
-    /// Too many messages of this node wait for an answer.
-    #[error("too many messages of this node are under way: wait for the answers")]
+    /// Too many messages of this node wait for their confirmation.
+    #[error("the message was not sent: too many messages of this node are in flight; retry later")]
     Busy,
-    /// Not enough members have said within 5 s that they have the message. Some may have it.
-    #[error("no two members have confirmed the message within 5 s; some may have it")]
+    /// The node was still [joining](crate::NodeState::Joining) after 5 s.
+    #[error(
+        "the message was not sent: this node has not joined the cluster within 5 s; check its seeds and its cookie"
+    )]
+    NotJoined,
+    /// The node is [cut off](crate::NodeState::CutOff).
+    #[error("the message was not sent: this node is cut off from the cluster; retry later")]
+    CutOff,
+    /// The node is leaving, or has stopped.
+    #[error("the message was not sent: this node has stopped")]
+    Stopped,
+    /// The message was sent, and no member has confirmed it within 5 s, or before this node stopped.
+    #[error("the message may have been delivered, but no member has confirmed it")]
     NotConfirmed,
+}
+
+impl PublishError {
+    /// Returns whether some readers may get the message. If not, a retry cannot duplicate it.
+    pub const fn may_have_been_delivered(self) -> bool {
+        matches!(self, Self::NotConfirmed)
+    }
 }

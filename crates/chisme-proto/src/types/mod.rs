@@ -7,27 +7,27 @@ mod identity;
 mod ids;
 mod message;
 mod name;
+mod node_state;
 mod numbered;
 mod record;
 mod status;
 mod time;
 mod version;
 
-pub(crate) use digest::{BucketBits, BucketSet, Digest, Digests, SHORT_DIGESTS_LEN, ShortDigests};
+pub(crate) use digest::{
+    BucketBits, BucketSet, Digest, Digests, Progress, SHORT_DIGESTS_LEN, ShortDigests,
+};
 pub use down_cause::{DownCause, DownReason};
 pub use endpoints::{DEFAULT_PORT, Endpoints, KERNEL_PORT, PORT_SPAN, is_allowed};
 pub(crate) use endpoints::{MAX_EXTRA_ENDPOINTS, canonical, is_usable};
 pub use identity::{Identity, Session};
 pub use ids::RequestId;
 pub(crate) use ids::{Id, Index, ProbeToken, ShortId};
-pub(crate) use message::MAX_LATEST_BYTES;
-pub use message::{
-    MAX_LATEST_MESSAGE_BYTES, MAX_LATEST_TOPICS, MAX_MESSAGE_BYTES, MAX_TOPIC_BYTES, Message,
-    MessageKind, PublishError, Received,
-};
+pub use message::{MAX_MESSAGE_BYTES, MAX_TOPIC_BYTES, Message, PublishError, Received};
 pub use name::{
     ClusterName, MAX_CLUSTER_NAME_LEN, MAX_NAME_LEN, NameError, NameHash, NameKind, NodeName,
 };
+pub use node_state::NodeState;
 pub use numbered::UnknownName;
 pub(crate) use numbered::numbered;
 pub use record::{

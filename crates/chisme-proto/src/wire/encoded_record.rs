@@ -1,36 +1,26 @@
-//! The encoding of a whole record, and the size limit that depends on it. `bodies::record` carries its fragments.
+//! The encoding of a whole record, and the size limit that depends on it. `bodies::transfer` carries its fragments.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bincode::{BorrowDecode, Encode};
 
-use super::{Malformed, Stamp, decode_record, encode, fragment_range};
+use super::{Malformed, decode_record, encode};
 use crate::{MAX_RECORD_BYTES, Record, RecordEdit, RecordError, Service};
 
 /// A record as its owner published it, and the bytes that are handed on.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Published {
-    pub(crate) stamp: Stamp,
+    pub(crate) version: u64,
     pub(crate) record: Arc<Record>,
     pub(crate) encoded: Box<[u8]>,
 }
 
 impl Published {
     /// Reads the bytes of a record, and checks its limits.
-    pub(crate) fn read(stamp: Stamp, bytes: Vec<u8>) -> Result<Arc<Self>, Malformed> {
+    pub(crate) fn read(version: u64, bytes: Vec<u8>) -> Result<Arc<Self>, Malformed> {
         let record = Arc::new(record_from_bytes(&bytes)?);
-        Ok(Arc::new(Self { stamp, record, encoded: bytes.into() }))
-    }
-
-    /// Returns the length of the encoded record, in bytes.
-    pub(crate) fn len(&self) -> u16 {
-        u16::try_from(self.encoded.len()).expect("a record has at most 16 KiB")
-    }
-
-    /// Returns a fragment of the encoded record; none behind its end.
-    pub(crate) fn fragment(&self, index: u8) -> Option<&[u8]> {
-        fragment_range(self.len(), index).map(|range| &self.encoded[range])
+        Ok(Arc::new(Self { version, record, encoded: bytes.into() }))
     }
 }
 

@@ -9,6 +9,9 @@ use crate::{Rejection, Session};
 /// packet of minimum size (1,280 bytes less 48 of headers).
 pub const MAX_DATAGRAM: usize = 1_232;
 
+/// The length of datagrams that pass every path: the last to which MTU discovery falls back.
+pub(crate) const MIN_DATAGRAM: usize = 750;
+
 /// Bytes before the body.
 pub(crate) const HEADER_LEN: usize = 30;
 

@@ -1,12 +1,15 @@
 //! The wire format: how values become bytes, and back. It does not know when a datagram is sent: see PROTOCOL.md.
 //!
 //! From the outside in, a datagram is an `envelope` around `sections`, one of which holds one of the `bodies`. `codec` encodes
-//! the fields. `encoded_record` has the bytes of a whole record, and `shared_records` caches decoded records.
+//! the fields. `packer` divides lists among datagrams. `encoded_record` and `encoded_message` have the bytes of a whole record and
+//! a whole message, and `shared_records` caches decoded records.
 
 mod bodies;
 pub(crate) mod codec;
+mod encoded_message;
 mod encoded_record;
 pub(crate) mod envelope;
+mod packer;
 mod sections;
 mod shared_records;
 #[cfg(test)]
@@ -20,22 +23,18 @@ pub(crate) use bodies::handshake::{
     Challenge, Hello, HelloAck, Nonce, Notice, Proof, RefusalBody, Welcome,
 };
 pub(crate) use bodies::keys::{KeyOrder, KeysBody};
-pub(crate) use bodies::message::{
-    LatestRow, MAX_MESSAGE_NUMBER, MAX_PART_BYTES, MessageBody, MessagePart, MissingRange, Origin,
-    StreamPage, StreamRow,
-};
 pub use bodies::probe::SwimMessage;
 pub(crate) use bodies::probe::{DetectorMessage, MAX_SWIM_PACKET, Probe, ProbeAck, Relay};
-#[cfg(test)]
-pub(crate) use bodies::record::FRAGMENT_BYTES;
-pub(crate) use bodies::record::{
-    RecordBody, RecordKey, RecordPart, RecordRequest, RecordRow, Stamp, fragment_range, fragments,
+pub(crate) use bodies::transfer::{
+    Checkpoint, ContentId, ContentKind, Fragment, FragmentSet, Item, Origin, Request,
 };
 pub(crate) use bodies::update::{MIN_UPDATE_LEN, Update, parse_updates, write_updates};
 pub(crate) use codec::{Malformed, decode_all, decode_prefix, decode_record, encode, encoded_len};
+pub(crate) use encoded_message::{message_from_bytes, message_to_bytes};
 #[cfg(test)]
 pub(crate) use encoded_record::record_from_bytes;
 pub(crate) use encoded_record::{Published, record_to_bytes};
+pub(crate) use packer::pack;
 pub(crate) use sections::{
     SECTION_HEADER_LEN, Sender, attach_digest, attach_revoked, pad_to, parse,
 };

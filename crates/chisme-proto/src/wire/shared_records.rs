@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use super::{Malformed, Published, RecordKey};
+use super::{ContentId, Malformed, Published};
 use crate::types::NameHash;
 
 /// The limit of remembered records. Beyond it, all are forgotten, which only ends their sharing.
@@ -19,23 +19,19 @@ pub struct SharedRecords(Arc<Mutex<BTreeMap<NameHash, Arc<Published>>>>);
 
 impl SharedRecords {
     /// Like [`Published::read`]. If another node has read the same record, returns the copy of that node.
-    pub(crate) fn read(
-        &self,
-        key: &RecordKey,
-        bytes: Vec<u8>,
-    ) -> Result<Arc<Published>, Malformed> {
+    pub(crate) fn read(&self, id: &ContentId, bytes: Vec<u8>) -> Result<Arc<Published>, Malformed> {
         let mut records = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(known) = records.get(&key.hash)
-            && known.stamp == key.stamp
+        if let Some(known) = records.get(&id.origin.hash)
+            && known.version == id.number
             && *known.encoded == *bytes
         {
             return Ok(Arc::clone(known));
         }
-        let published = Published::read(key.stamp, bytes)?;
+        let published = Published::read(id.number, bytes)?;
         if records.len() >= MAX_SHARED {
             records.clear();
         }
-        records.insert(key.hash, Arc::clone(&published));
+        records.insert(id.origin.hash, Arc::clone(&published));
         Ok(published)
     }
 }
@@ -49,14 +45,14 @@ impl fmt::Debug for SharedRecords {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::{Stamp, record_to_bytes};
+    use crate::wire::{Origin, record_to_bytes};
     use crate::{Record, Session};
 
     fn read(shared: &SharedRecords, version: u64, zone: &str) -> Arc<Published> {
         let tags = BTreeMap::from([("zone".to_owned(), zone.to_owned())]);
         let bytes = record_to_bytes(&Record::default().with_tags(tags));
-        let stamp = Stamp { session: Session::from_u64(7), version };
-        shared.read(&RecordKey { hash: NameHash::default(), stamp }, bytes).expect("valid")
+        let origin = Origin { hash: NameHash::default(), session: Session::from_u64(7) };
+        shared.read(&ContentId::record(origin, version), bytes).expect("valid")
     }
 
     #[test]
@@ -64,6 +60,6 @@ mod tests {
         let shared = SharedRecords::default();
         assert!(Arc::ptr_eq(&read(&shared, 1, "a"), &read(&shared, 1, "a")));
         assert_eq!(read(&shared, 1, "forged").record.tags["zone"], "forged");
-        assert_eq!(read(&shared, 2, "forged").stamp.version, 2);
+        assert_eq!(read(&shared, 2, "forged").version, 2);
     }
 }

@@ -293,7 +293,6 @@ fn process_change(change: &ProcessChange, names: &[String]) -> String {
         ProcessState::Frozen => "is frozen",
         ProcessState::Crashed => "has crashed",
         ProcessState::Left => "has left",
-        ProcessState::Stopped => "has stopped by itself",
     };
     format!("{} {state}", names[change.node as usize])
 }

@@ -18,7 +18,7 @@ const GRACE = 20 * SECOND;
 export const STATES = ["unknown", "alive", "suspect", "down", "left"];
 export const [, ALIVE, SUSPECT, DOWN, LEFT] = STATES.keys();
 /** The states of a process, in the same way. "absent" means that it has not started. */
-export const PROCESSES = ["absent", "running", "frozen", "crashed", "gone", "stopped"];
+export const PROCESSES = ["absent", "running", "frozen", "crashed", "gone"];
 const [, RUNNING, FROZEN, CRASHED, GONE] = PROCESSES.keys();
 
 /** The names of the shown nodes, if a report shows only some. */
@@ -174,7 +174,7 @@ export class History {
     this.died[node] = exists(to) ? undefined : at;
     const text = {
       [RUNNING]: before === FROZEN ? "goes on" : "starts", [FROZEN]: "is frozen", [CRASHED]: "is killed", [GONE]: "has left",
-    }[to] ?? "stops: another node has its name";
+    }[to];
     this.lines.push({ at, isBad: !exists(to), texts: [[at, `${name(node)} ${text}.`]] });
   }
 
@@ -193,8 +193,10 @@ export class History {
     message.line.texts.push([at, `${who} the message of ${name(from)}, ${inSeconds(at - message.at)} after it was sent.`]);
   }
 
-  tellMissed({ at, receiver, from }) {
-    const key = `missed ${from}`;
+  tellMissed({ at, receiver }) {
+    // Every join and every Down causes that. It is of interest only where somebody sends messages.
+    if (this.messages.length === 0) return;
+    const key = "missed";
     let line = this.openLines.get(key);
     if (!line || at - line.last >= TOGETHER) {
       line = { at, isBad: true, texts: [], who: new Set() };
@@ -204,7 +206,7 @@ export class History {
     line.last = at;
     line.who.add(receiver);
     const who = line.who.size === 1 ? `${name(receiver)} knows` : `${line.who.size} nodes know`;
-    line.texts.push([at, `${who} that messages of ${name(from)} are missing.`]);
+    line.texts.push([at, `${who} that messages may be missing.`]);
   }
 
   /** Returns the nodes that have the last message, if it was sent a moment ago. */

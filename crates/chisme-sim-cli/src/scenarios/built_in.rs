@@ -37,6 +37,7 @@ pub(super) const BUILT_IN: &[(&str, &str)] = scenarios![
     "membership/rolling-restart",
     "membership/scale-down",
     "membership/swapped-addresses",
+    "networks/narrow-tunnel",
     "networks/short-datagrams",
     "networks/subnet-closed-family",
     "networks/subnet-families-in-turn",

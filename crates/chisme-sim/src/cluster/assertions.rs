@@ -35,13 +35,19 @@ impl Cluster {
         self.now() - since
     }
 
-    /// Panics unless each message of more than `limit` ago was received by all members that were up for its sender, or
-    /// missed.
+    /// Panics unless every running node has each confirmed message of more than `limit` ago, or has got `Missed` since that
+    /// message was published.
     #[track_caller]
     pub fn assert_delivered(&self, limit: Duration) {
         if let Some(lost) = self.lost_message(limit) {
             self.fail(&lost);
         }
+    }
+
+    /// Returns how often readers have got `Missed`, apart from the first second after their own join.
+    pub fn missed(&self) -> u64 {
+        let deliveries: &Deliveries = self.world.observer().expect("it observes each run");
+        deliveries.missed
     }
 
     /// Describes a message of more than `limit` ago that a member has neither received nor missed.

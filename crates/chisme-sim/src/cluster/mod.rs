@@ -14,7 +14,7 @@ use std::fmt::Display;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use chisme_proto::{Command, Contact, Instant, MessageKind, NodeName, RecordEdit, RequestId};
+use chisme_proto::{Command, Contact, Instant, NodeName, RecordEdit, RequestId};
 
 use crate::faults::{FaultId, Faults};
 use crate::millis;
@@ -152,19 +152,10 @@ impl Cluster {
 
     /// Sends a message from a node to all members. The answer is stored in its record.
     pub fn publish(&mut self, label: &str, topic: &str, data: &str) -> RequestId {
-        self.publish_as(MessageKind::Once, label, topic, data)
-    }
-
-    /// Like [`publish`](Self::publish). The message replaces the latest one of its topic.
-    pub fn publish_latest(&mut self, label: &str, topic: &str, data: &str) -> RequestId {
-        self.publish_as(MessageKind::Latest, label, topic, data)
-    }
-
-    fn publish_as(&mut self, kind: MessageKind, label: &str, topic: &str, data: &str) -> RequestId {
         let request = self.request();
         let topic = topic.to_owned();
         let data = data.as_bytes().to_vec();
-        self.command(label, Command::Publish { request, topic, data, kind });
+        self.command(label, Command::Publish { request, topic, data });
         request
     }
 

@@ -39,15 +39,8 @@ const STOP_CHECK_PERIOD: u64 = 256;
 /// Runs a scenario with one seed at one point of its grid. The same arguments give the same outcome
 /// on every platform. Panics are caught and reported in the outcome.
 pub fn run(scenario: &Scenario, point: &Point, seed: u64) -> Outcome {
-    let outcome = run_with(scenario, point, seed, &Arc::default(), Threads::One, |_| ());
+    let outcome = run_with(scenario, point, seed, &Arc::default(), |_| ());
     outcome.expect("nobody has asked for its end")
-}
-
-/// How many threads one run uses. Unless a node panics or logs an error, the outcome does not depend on it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Threads {
-    One,
-    Two,
 }
 
 /// Cancels a run when its flag is set.
@@ -68,7 +61,6 @@ pub(super) fn run_with(
     point: &Point,
     seed: u64,
     stop: &Arc<AtomicBool>,
-    threads: Threads,
     when_formed: impl Fn(&mut Cluster),
 ) -> Option<Outcome> {
     let here = prepare(scenario, point, seed);
@@ -80,12 +72,7 @@ pub(super) fn run_with(
     run.cluster.world.observe(Stop(Arc::clone(stop)));
     let errors = Errors::default();
     let name = format!("scenario {}, point {point:?}, seed {seed}", scenario.name);
-    let result = errors.listen(|| {
-        if threads == Threads::Two {
-            run.cluster.world.use_second_thread(&name);
-        }
-        panics::catch(&name, || run.play(when_formed))
-    });
+    let result = errors.listen(|| panics::catch(&name, || run.play(when_formed)));
     if let Err(cause) = result {
         run.found(verdict_of(cause));
     }
@@ -295,7 +282,7 @@ impl<'a> Run<'a> {
         check_all_queues(&self.cluster.world);
     }
 
-    /// Checks that each message has reached all members that were up for its sender, or that they know that they miss it.
+    /// Checks that each reader has every confirmed message, or `Missed` in its place.
     fn check_messages(&mut self) {
         let are_delivered = self
             .cluster
@@ -445,7 +432,8 @@ impl<'a> Run<'a> {
     fn into_outcome(mut self, point: &Point) -> Outcome {
         self.effect_counts = self.cluster.faults.effect_counts(&mut self.cluster.world);
         self.count_network_effects();
-        let figures = self.judge_rules();
+        let mut figures = self.judge_rules();
+        figures.missed = self.cluster.missed();
         self.judge_effects();
         let scenario = self.scenario;
         let expectations = expect::judge(scenario, &figures, self.quiet);

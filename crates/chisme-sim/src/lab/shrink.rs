@@ -10,7 +10,7 @@ use std::time::Duration;
 use toml::{Table, Value};
 
 use super::outcome::{Outcome, Point, Verdict};
-use super::run::{Threads, run_with};
+use super::run::run_with;
 use crate::scenario::{Scenario, entry, replace};
 
 /// The cluster sizes to try, in addition to half of the current size and one node less.
@@ -57,7 +57,7 @@ pub fn shrink(
     on_progress: impl FnMut(&str),
 ) -> Option<Shrunk> {
     shrink_by(scenario, point, seed, patience, on_progress, |scenario| {
-        run_with(scenario, &Point::new(), seed, &patience.stop, Threads::One, |_| ())
+        run_with(scenario, &Point::new(), seed, &patience.stop, |_| ())
     })
 }
 

@@ -33,6 +33,8 @@ pub struct Summary {
     pub revivals: u64,
     /// The number of pairs of an observer and a member with more than one revival, in total.
     pub flaps: u64,
+    /// How often readers got `Missed`, apart from the first second after their own join, in total.
+    pub missed: u64,
     /// Suspicions of running, reachable members, in total.
     pub false_suspicions: u64,
     /// The total number of simulated events.
@@ -119,6 +121,7 @@ impl Summary {
             summary.downs += run.downs;
             summary.revivals += run.revivals;
             summary.flaps += run.flaps;
+            summary.missed += run.missed;
             summary.false_suspicions += run.false_suspicions;
             summary.peak_per_second = summary.peak_per_second.max(run.peak_per_second);
             summary.datagrams_per_second += run.datagrams_per_second;

@@ -9,19 +9,16 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 
 use super::outcome::{Outcome, Point, Verdict};
-use super::run::{Threads, run_with};
+use super::run::run_with;
 use super::summary::Summary;
 use crate::scenario::{DetectorMode, Scenario};
-
-/// In a smaller cluster, too little happens at the same time for a second thread.
-const LARGE: usize = 2_000;
 
 /// The seeds and the number of threads.
 #[derive(Clone, Debug)]
 pub struct Sweep {
     /// The seeds that run at every point of the grid.
     pub seeds: Vec<u64>,
-    /// The number of threads. If there are two for each run, a run of 2,000 nodes or more uses both.
+    /// The number of threads.
     pub jobs: NonZero<usize>,
     /// Cancels the current runs when it is set. The finished results are returned.
     pub stop: Arc<AtomicBool>,
@@ -68,7 +65,6 @@ impl Sweep {
     ) -> Vec<Results> {
         let points = scenario.points();
         let total = points.len() * self.seeds.len();
-        let threads = self.threads_per_run(scenario, total);
         let next = AtomicUsize::new(0);
         let collected = Mutex::new(Collected { outcomes: BTreeMap::new(), failed: 0, progress });
         thread::scope(|scope| {
@@ -81,7 +77,7 @@ impl Sweep {
                         }
                         let point = &points[number / self.seeds.len()];
                         let seed = self.seeds[number % self.seeds.len()];
-                        let outcome = run_with(scenario, point, seed, &self.stop, threads, |_| ());
+                        let outcome = run_with(scenario, point, seed, &self.stop, |_| ());
                         let Some(outcome) = outcome else { break };
                         // The results stay usable if the progress callback panics.
                         let mut collected =
@@ -105,13 +101,7 @@ impl Sweep {
     /// Runs the scenario at one point with one seed. Ignores the seeds of the sweep. Returns none
     /// if the run was cancelled.
     pub fn run_one(&self, scenario: &Scenario, point: &Point, seed: u64) -> Option<Outcome> {
-        run_with(scenario, point, seed, &self.stop, Threads::One, |_| ())
-    }
-
-    /// Returns how many threads each of so many runs gets.
-    fn threads_per_run(&self, scenario: &Scenario, runs: usize) -> Threads {
-        let has_spare_threads = self.jobs.get() >= 2 * runs;
-        if has_spare_threads && scenario.nodes.count >= LARGE { Threads::Two } else { Threads::One }
+        run_with(scenario, point, seed, &self.stop, |_| ())
     }
 }
 

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use chisme_proto::{Event, Input, MemberState, MemberView, Output, Record};
 
 use super::outcome::{Outcome, Verdict};
-use super::run::{Threads, run_with};
-use crate::cluster::{Cluster, seeds};
+use super::run::run_with;
+use crate::cluster::Cluster;
 use crate::scenario::Scenario;
+use crate::secs;
 use crate::world::panics;
 use crate::world::tests::{Flaw, faulty};
-use crate::{millis, secs};
 
 /// Passes an input to a node. Panics if the run does not fail at once.
 fn noticed(cluster: &mut Cluster, index: usize, input: Input<'_>) {
@@ -34,11 +34,10 @@ fn scenario(text: &str) -> Scenario {
 }
 
 fn run(text: &str, inject: &dyn Fn(&mut Cluster)) -> Outcome {
-    let outcome =
-        run_with(&scenario(text), &BTreeMap::new(), 1, &Arc::default(), Threads::One, |cluster| {
-            cluster.run_for(secs(5));
-            inject(cluster);
-        });
+    let outcome = run_with(&scenario(text), &BTreeMap::new(), 1, &Arc::default(), |cluster| {
+        cluster.run_for(secs(5));
+        inject(cluster);
+    });
     outcome.expect("nobody stops it")
 }
 
@@ -293,65 +292,4 @@ fn suspicions_in_quiet_phase_are_not_live() {
 fn missed_forming_time_is_unexpected() {
     let outcome = run(&CALM.replace("count = 6", "count = 6\nformed_within = '2ms'"), &|_| ());
     demand(&outcome, Verdict::Unexpected, "formed: there was nothing to measure");
-}
-
-/// With this latency, even a small cluster has enough events at the same time for a second thread.
-const DISTANT: &str = r#"
-why = "All kinds of events happen close together."
-expected = "The number of threads does not matter."
-source = "none"
-quiet = "0s"
-
-[nodes]
-count = 40
-
-[[fault]]
-at = "1s"
-rolling_restart = { nodes = "node[1..9]", every = "300ms" }
-
-[[fault]]
-at = "2s"
-crash = "node[10..13]"
-
-[[fault]]
-at = "2s"
-for = "3s"
-freeze = "node[14..17]"
-
-[[fault]]
-at = "3s"
-for = "2s"
-link = { from = "node[20..30]", to = "rest", is = { loss = 0.3, latency = "15ms" } }
-"#;
-
-fn run_distant(seed: u64, threads: Threads, inject: impl Fn(&mut Cluster)) -> Outcome {
-    let scenario = scenario(DISTANT);
-    let outcome =
-        run_with(&scenario, &BTreeMap::new(), seed, &Arc::default(), threads, |cluster| {
-            cluster.network().latency_min = millis(60);
-            cluster.network().latency_max = millis(80);
-            inject(cluster);
-        });
-    outcome.expect("nobody stops it")
-}
-
-#[test]
-fn second_thread_changes_no_outcome() {
-    for seed in seeds(5) {
-        let one = run_distant(seed, Threads::One, |cluster| cluster.run_for(secs(5)));
-        let two = run_distant(seed, Threads::Two, |cluster| {
-            cluster.run_for(secs(5));
-            assert!(cluster.world.inputs_on_second_thread() > 100);
-        });
-        assert_eq!(one.verdict, Verdict::Passed);
-        assert_eq!(format!("{one:?}"), format!("{two:?}"), "seed {seed}");
-    }
-}
-
-#[test]
-fn panic_on_second_thread_is_a_crash() {
-    let outcome = run_distant(1, Threads::Two, |cluster| {
-        faulty(&mut cluster.world, 30).needs_thread = Some(std::thread::current().id());
-    });
-    demand(&outcome, Verdict::Crashed, "this is another thread");
 }

@@ -1,114 +1,208 @@
-//! Checks the rule of messages: each member that is up receives a message, or a `Missed` of its sender stands in its place.
+//! Checks the promise of messages, in the words of the guide:
+//!
+//! > If `publish` succeeds, every reader gets the message, or gets `Missed` after the message was published.
+//!
+//! Each process is a reader. It also checks the order of each sender, and that a message which "was not sent" reaches nobody.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use chisme_proto::{Instant, Message, MessageKind, NameHash, Received, Session};
+use chisme_proto::{
+    Command, Input, Instant, MemberView, Message, NameHash, PublishError, Received, RequestId,
+    Session,
+};
 
-use crate::world::{Observer, World, label};
+use crate::world::{Member, Observer, World, label};
 
-/// A sender in one session.
-type Sender = (NameHash, Session);
+/// For so long after the `Missed` of a join, further ones belong to the join.
+const JOIN_PERIOD: Duration = Duration::from_secs(1);
 
 /// What each process has to receive.
 #[derive(Default)]
 pub(crate) struct Deliveries {
-    /// By machine, its run, and the sender.
-    inboxes: BTreeMap<(usize, u64, Sender), Inbox>,
-    /// The processes that have each message, its sender included: machine and run.
-    holders: BTreeMap<(Sender, u64), Vec<(usize, u64)>>,
+    /// By machine.
+    processes: BTreeMap<usize, Process>,
+    /// In the order in which they were sent.
+    messages: Vec<Sent>,
+    /// The places in `messages`, by name, session and number.
+    places: BTreeMap<(NameHash, Session, u64), usize>,
+    /// How often readers got `Missed` after their join.
+    pub(crate) missed: u64,
 }
 
-/// The messages of one sender for one process.
 #[derive(Default)]
-struct Inbox {
-    /// The number of the last message that was received.
-    last: u64,
-    /// The numbers of messages that were published while the process was up for the sender, each with its time.
-    open: BTreeMap<u64, Instant>,
+struct Process {
+    /// Its requests to publish that are neither sent nor refused, the oldest first.
+    unsent: VecDeque<RequestId>,
+    /// Those that are sent and not answered, with their places.
+    unanswered: BTreeMap<RequestId, usize>,
+    /// The messages that it has not received, and that no `Missed` stands for. By the sender's machine and the place.
+    owed: BTreeMap<(usize, usize), Cluster>,
+    /// By the sender's machine, the place of the last message that it has received.
+    last_received: BTreeMap<usize, usize>,
+    first_missed: Option<Instant>,
+}
+
+/// Where a reader was when a message was published.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Cluster {
+    /// In the cluster of the sender, or in none yet.
+    Same,
+    /// In one that had formed apart. By the guide, the reader may hear nothing if the sender ends before they meet.
+    Separate,
+}
+
+struct Sent {
+    machine: usize,
+    run: u64,
+    number: u64,
+    at: Instant,
+    is_confirmed: bool,
 }
 
 impl Observer for Deliveries {
+    fn started(&mut self, _: &World, machine: usize) {
+        self.processes.insert(machine, Process::default());
+    }
+
+    fn input(&mut self, _: &World, machine: usize, input: &Input<'_>) {
+        if let Input::Command(Command::Publish { request, .. }) = input {
+            self.process(machine).unsent.push_back(*request);
+        }
+    }
+
+    fn published(
+        &mut self,
+        world: &World,
+        machine: usize,
+        request: RequestId,
+        result: Result<(), PublishError>,
+    ) {
+        let process = self.process(machine);
+        process.unsent.retain(|other| *other != request);
+        let place = process.unanswered.remove(&request);
+        let is_said_to_be_sent = result.err().is_none_or(PublishError::may_have_been_delivered);
+        if is_said_to_be_sent != place.is_some() {
+            let sender = &world.hosts[machine].label;
+            world.broken(&format!(
+                "{sender} answers {result:?}, which is wrong about whether it has sent the message"
+            ));
+        }
+        if let Some(place) = place {
+            self.messages[place].is_confirmed = result.is_ok();
+        }
+    }
+
     fn received(&mut self, world: &World, machine: usize, received: &Received) {
-        let host = &world.hosts[machine];
-        let from = NameHash::of(received.from());
-        let message = match received {
-            // A later message may have replaced a latest one before it arrived.
-            Received::Message(Message { kind: MessageKind::Latest, .. }) => return,
-            Received::Message(message) => message,
-            Received::Missed { .. } => {
-                let inboxes = self.inboxes.range_mut((machine, host.run, (from, MIN))..);
-                for (_, inbox) in inboxes.take_while(|((reader, run, (sender, _)), _)| {
-                    (*reader, *run, *sender) == (machine, host.run, from)
-                }) {
-                    inbox.open.clear();
-                }
-                return;
+        match received {
+            Received::Message(message) if message.from == world.hosts[machine].setup.name => {
+                self.sent_message(world, machine, message);
             }
-        };
-        let sender = (from, message.session);
-        self.holders.entry((sender, message.number)).or_default().push((machine, host.run));
-        // Another machine may have the same name.
-        let session = host.process.as_ref().map(|process| process.node.session());
-        if message.from == host.setup.name && session == Some(message.session) {
-            return self.published(world, machine, sender, message.number);
-        }
-        let inbox = self.inboxes.entry((machine, host.run, sender)).or_default();
-        let number = message.number;
-        let what = format!("message {number} of {}", label(&message.from));
-        if number <= inbox.last {
-            world.broken(&format!("{} gets {what} after {}", host.label, inbox.last));
-        }
-        inbox.last = number;
-        let later = inbox.open.split_off(&number);
-        let skipped = std::mem::replace(&mut inbox.open, later);
-        inbox.open.remove(&number);
-        if let Some((skipped, _)) = skipped.first_key_value() {
-            world.broken(&format!("{} gets {what}, and nothing in place of {skipped}", host.label));
+            Received::Message(message) => self.received_message(world, machine, message),
+            Received::Missed => {
+                let process = self.process(machine);
+                process.owed.clear();
+                let joined = *process.first_missed.get_or_insert(world.now);
+                self.missed += u64::from(world.now - joined > JOIN_PERIOD);
+            }
         }
     }
 }
 
-/// The lowest session.
-const MIN: Session = Session::from_u64(0);
-
 impl Deliveries {
-    /// All members that are up for the sender have to receive this message. This may read all nodes, because only a command
-    /// publishes such a message, and no time passes during a command.
-    fn published(&mut self, world: &World, machine: usize, sender: Sender, number: u64) {
-        let Some(process) = &world.hosts[machine].process else { return };
-        for (index, host) in world.hosts.iter().enumerate() {
-            let Some(reader) = &host.process else { continue };
-            let Some(member) = process.node.member(&host.setup.name) else { continue };
-            if member.state.is_up() && member.session == reader.node.session() {
-                let inbox = self.inboxes.entry((index, host.run, sender)).or_default();
-                inbox.open.insert(number, world.now);
+    fn process(&mut self, machine: usize) -> &mut Process {
+        self.processes.entry(machine).or_default()
+    }
+
+    /// A node gives a message to its own readers when it sends it. From then on, every other process is owed it.
+    fn sent_message(&mut self, world: &World, machine: usize, message: &Message) {
+        let host = &world.hosts[machine];
+        let Some(sender) = &host.process else { return };
+        let place = self.messages.len();
+        let Message { from, session, number, .. } = message;
+        self.places.insert((NameHash::of(from), *session, *number), place);
+        self.messages.push(Sent {
+            machine,
+            run: host.run,
+            number: *number,
+            at: world.now,
+            is_confirmed: false,
+        });
+        let process = self.process(machine);
+        if let Some(request) = process.unsent.pop_front() {
+            process.unanswered.insert(request, place);
+        }
+        let mut known = sender.node.members();
+        known.push(sender.node.local());
+        for (index, other) in world.hosts.iter().enumerate() {
+            if let Some(reader) = &other.process
+                && index != machine
+            {
+                self.process(index).owed.insert((machine, place), cluster_of(&reader.node, &known));
             }
         }
     }
 
-    /// Describes the first message that is older than `limit` and was neither received nor missed by a running process,
-    /// although another one has it.
+    fn received_message(&mut self, world: &World, machine: usize, message: &Message) {
+        let key = (NameHash::of(&message.from), message.session, message.number);
+        // Only a faulty member can have made up another one.
+        let Some(&place) = self.places.get(&key) else { return };
+        let Sent { machine: sender, run, .. } = self.messages[place];
+        let reader = &world.hosts[machine].label;
+        let what = format!("message {} of {}", message.number, label(&message.from));
+        let process = self.processes.entry(machine).or_default();
+        if process.last_received.insert(sender, place) >= Some(place) {
+            world.broken(&format!("{reader} gets {what} twice, or after a later one"));
+        }
+        process.owed.remove(&(sender, place));
+        for (&(_, earlier), &cluster) in process.owed.range((sender, 0)..(sender, place)) {
+            let earlier = &self.messages[earlier];
+            if earlier.run == run || (earlier.is_confirmed && cluster == Cluster::Same) {
+                world.broken(&format!(
+                    "{reader} gets {what}, and nothing in place of {}",
+                    earlier.number
+                ));
+            }
+        }
+    }
+
+    /// Describes a confirmed message that is older than `limit`, and that a running process is still owed.
     pub(crate) fn lost(&self, world: &World, limit: Duration) -> Option<String> {
-        let runs = |(machine, run): (usize, u64)| {
-            let host = &world.hosts[machine];
-            host.run == run && host.process.is_some()
-        };
-        for (&(machine, run, sender), inbox) in &self.inboxes {
-            if !runs((machine, run)) {
+        for (&machine, process) in &self.processes {
+            let reader = &world.hosts[machine];
+            if reader.process.is_none() {
                 continue;
             }
-            for (&number, &at) in &inbox.open {
-                let since = world.now - at;
-                let is_known = self.holders[&(sender, number)].iter().any(|holder| runs(*holder));
-                if is_known && since > limit {
-                    let label = &world.hosts[machine].label;
+            for (&(_, place), &cluster) in &process.owed {
+                let message = &self.messages[place];
+                let sender = &world.hosts[message.machine];
+                let sender_has_ended = sender.run != message.run || sender.process.is_none();
+                if !message.is_confirmed || (cluster == Cluster::Separate && sender_has_ended) {
+                    continue;
+                }
+                let age = world.now - message.at;
+                if age > limit {
                     return Some(format!(
-                        "{label} has neither received nor missed message {number} of {sender:?} after {since:?}"
+                        "{} has neither received nor missed message {} of {} after {age:?}",
+                        reader.label, message.number, sender.label
                     ));
                 }
             }
         }
         None
     }
+}
+
+/// A reader is in a separate cluster if it has joined one, and knows none of the processes that the sender knows.
+fn cluster_of(reader: &Member, known_to_sender: &[MemberView]) -> Cluster {
+    if !reader.reach().state.has_joined() {
+        return Cluster::Same;
+    }
+    for process in known_to_sender {
+        let known = reader.member(&process.name).map(|member| member.session);
+        if known == Some(process.session) || reader.session() == process.session {
+            return Cluster::Same;
+        }
+    }
+    Cluster::Separate
 }

@@ -29,6 +29,8 @@ pub struct Figures {
     pub revivals: u64,
     /// The number of pairs of an observer and a member with more than one revival.
     pub flaps: u64,
+    /// How often readers got `Missed`, apart from the first second after their own join.
+    pub missed: u64,
     /// Suspicions of running, reachable members.
     pub false_suspicions: u64,
     /// Datagrams sent per node and second, on average.

@@ -295,9 +295,8 @@ impl Rules {
         };
         let process = self.at(place);
         process.lose_observer(now);
-        let has_stopped =
-            matches!(process.ended, Some((_, ProcessState::Left | ProcessState::Stopped)));
-        if process.leaving || has_stopped {
+        let has_stopped = matches!(process.ended, Some((_, ProcessState::Left)));
+        if process.leaving || has_stopped || member.is_forgotten {
             return Ok(());
         }
         Err(format!("{} is said to have left, but it never did", label(&member.name)))

@@ -65,16 +65,16 @@ pub struct Flight {
     pub kind: &'static str,
 }
 
-/// A node has received a message, or knows that messages are missing.
+/// A node has received a message, or knows that messages may be missing.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Receipt {
     /// The time in seconds.
     pub at: f64,
     /// The number of the node. If it is the sender, it has published the message.
     pub node: u32,
-    /// The number of the sender.
+    /// The number of the sender. For `Missed`, that of the node itself.
     pub from: u32,
-    /// The number of the message. None if messages of the sender are missing.
+    /// The number of the message. None for `Missed`.
     pub number: Option<u64>,
 }
 
@@ -127,10 +127,12 @@ impl Observer for Recorder {
     }
 
     fn received(&mut self, world: &World, machine: usize, received: &Received) {
-        let Some(&from) = self.names.get(received.from()) else { return };
-        let number_of_message = match received {
-            Received::Message(message) => Some(message.number),
-            Received::Missed { .. } => None,
+        let (from, number_of_message) = match received {
+            Received::Message(message) => {
+                let Some(&from) = self.names.get(&message.from) else { return };
+                (from, Some(message.number))
+            }
+            Received::Missed => (number(machine), None),
         };
         if self.receipts.len() < MAX_FLIGHTS {
             self.receipts.push(Receipt {

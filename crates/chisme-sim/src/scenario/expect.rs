@@ -38,6 +38,8 @@ pub struct Expect {
     pub revivals: Option<u64>,
     /// The number of pairs of an observer and a member with more than one revival.
     pub flaps: Option<u64>,
+    /// How often readers got `Missed`, apart from the first second after their own join.
+    pub missed: Option<u64>,
     /// The number of suspicions of running, reachable members.
     pub false_suspicions: Option<u64>,
     /// Datagrams per node and second, on average over the run.
@@ -136,6 +138,7 @@ impl Expect {
             ("downs", self.downs),
             ("revivals", self.revivals),
             ("flaps", self.flaps),
+            ("missed", self.missed),
             ("false_suspicions", self.false_suspicions),
         ] {
             limits.extend(most.map(|most| Limit::count(key, most)));

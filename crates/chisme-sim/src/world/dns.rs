@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use chisme_proto::{Contact, Instant};
+use chisme_proto::{Contact, Input, Instant};
 
 use super::World;
 use super::host::WrongDns;
@@ -48,7 +48,7 @@ impl World {
 
     /// Resolves the seeds of a machine. If the look-up fails, the last good answer is returned, as
     /// the production seed sources do.
-    pub(super) fn resolve_seeds(&mut self, index: usize) -> Vec<Contact> {
+    pub(super) fn resolve_seeds(&mut self, index: usize) -> Input<'static> {
         let truth = self.true_addresses(index);
         let now = self.now;
         let host = &mut self.hosts[index];
@@ -60,7 +60,11 @@ impl World {
             host.good_seeds = answer;
         }
         let good = host.good_seeds.iter();
-        good.map(|&addr| Contact { addr, wanted_name: None }).collect()
+        let contacts = good.map(|&addr| Contact { addr, wanted_name: None }).collect();
+        match &host.wrong_dns {
+            Some(WrongDns { answer: Answer::Timeout, .. }) => Input::SeedsUnanswered(contacts),
+            _ => Input::SeedsResolved(contacts),
+        }
     }
 
     /// Returns the seed machines of a machine and their current addresses.

@@ -2,9 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use chisme_proto::{
-    Command, Contact, DEFAULT_PORT, Event, Input, Instant, Output, ProbeId, StopReason,
-};
+use chisme_proto::{Command, DEFAULT_PORT, Event, Input, Instant, Output, ProbeId};
 
 use super::World;
 use super::event::{Held, PendingProbe, Scheduled, Sent};
@@ -22,15 +20,10 @@ const MAX_HELD: usize = 1 << 20;
 impl World {
     /// Executes all events until `end`, or until the run ends early.
     pub(crate) fn run_to(&mut self, end: Instant) {
-        if let Some(mut lookahead) = self.lookahead.take() {
-            lookahead.run_to(end, self);
-            self.lookahead = Some(lookahead);
-        } else {
-            while self.end().is_none()
-                && let Some((at, event)) = self.queue.pop_until(end)
-            {
-                self.step(at, event);
-            }
+        while self.end().is_none()
+            && let Some((at, event)) = self.queue.pop_until(end)
+        {
+            self.step(at, event);
         }
         if self.end().is_none() {
             self.now = end;
@@ -38,7 +31,7 @@ impl World {
     }
 
     /// Advances the time to the next event, and executes it.
-    pub(super) fn step(&mut self, at: Instant, event: Scheduled) {
+    fn step(&mut self, at: Instant, event: Scheduled) {
         self.events += 1;
         if at != self.now {
             self.spins = 0;
@@ -63,22 +56,22 @@ impl World {
     }
 
     fn seeds_resolved(&mut self, index: usize, run: u64) {
-        let contacts = self.resolve_seeds(index);
+        let answer = self.resolve_seeds(index);
         let host = &mut self.hosts[index];
         let Some(process) = host.process.as_mut().filter(|_| host.run == run) else { return };
         if process.frozen > 0 {
             process.seeds_came = true;
         } else {
-            self.pass_seeds(index, contacts);
+            self.pass_seeds(index, answer);
         }
     }
 
     /// Passes the answer of a look-up to a process. Before that, it reads the clock of its host as in production, because
     /// somebody may have set it.
-    pub(super) fn pass_seeds(&mut self, index: usize, contacts: Vec<Contact>) {
+    pub(super) fn pass_seeds(&mut self, index: usize, answer: Input<'_>) {
         let unix_millis = self.hosts[index].unix_millis(self.now);
         self.feed(index, Input::Command(Command::SetClock(unix_millis)));
-        self.feed(index, Input::SeedsResolved(contacts));
+        self.feed(index, answer);
     }
 
     pub(super) fn arrive(&mut self, datagram: Datagram, probe: Option<PendingProbe>) {
@@ -193,23 +186,18 @@ impl World {
         self.feed(index, Input::Timeout);
     }
 
-    /// Passes one input to a node, executes all its outputs, then schedules its next timer. The node may have handled
-    /// this input early: see `lookahead`.
+    /// Passes one input to a node, executes all its outputs, then schedules its next timer.
     pub(crate) fn feed(&mut self, index: usize, input: Input<'_>) {
-        let Some(process) = &mut self.hosts[index].process else { return };
-        if !std::mem::take(&mut process.has_handled_early) {
-            self.hand_over(index, input);
+        if self.hosts[index].process.is_none() {
+            return;
         }
-        self.notify(|observer, world| observer.handled(world, index));
-        self.drain(index);
-    }
-
-    fn hand_over(&mut self, index: usize, input: Input<'_>) {
         self.notify(|observer, world| observer.input(world, index, &input));
         let host = &mut self.hosts[index];
         if let Some(process) = &mut host.process {
             process.node.handle_input(input, host.clock.local(self.now));
         }
+        self.notify(|observer, world| observer.handled(world, index));
+        self.drain(index);
     }
 
     pub(super) fn drain(&mut self, index: usize) {
@@ -289,14 +277,15 @@ impl World {
                 record.received.push((now, received.clone()));
                 self.notify(|observer, world| observer.received(world, index, &received));
             }
-            Output::Published { request, result } => record.published.push((request, result)),
+            Output::Published { request, result } => {
+                record.published.push((request, result));
+                self.notify(|observer, world| observer.published(world, index, request, result));
+            }
+            // Tests read the state from the node.
+            Output::StateChanged(_) => {}
             Output::Stopped(reason) => {
                 record.stopped = Some((now, reason));
-                let how = match reason {
-                    StopReason::Left => ProcessState::Left,
-                    _ => ProcessState::Stopped,
-                };
-                self.end_process(index, how);
+                self.end_process(index, ProcessState::Left);
             }
             other => panic!("an output that the simulation does not know: {other:?}"),
         }

@@ -6,8 +6,8 @@ use std::num::NonZeroU32;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use chisme_proto::{
-    ClusterName, Config, Cookie, Endpoints, Identity, Instant, KeyRing, LifelineId, Node, NodeName,
-    Session, SharedRecords, StretchedCookie,
+    ClusterName, Config, Cookie, Endpoints, Identity, Instant, KeyRing, LifelineId, MemberState,
+    Node, NodeName, NodeState, Session, SharedRecords, StretchedCookie,
 };
 
 use rand::RngExt;
@@ -132,6 +132,8 @@ pub(crate) struct Host {
     pub(crate) last_probe: Option<PendingProbe>,
     /// The last good DNS answer of the current process.
     pub(crate) good_seeds: Vec<SocketAddr>,
+    /// Whether the last process had peers when it ended. The next one knows that, as an agent does.
+    had_peers: bool,
     /// A separate generator, so that random numbers of other machines do not affect this one.
     rng: ChaCha8Rng,
 }
@@ -147,8 +149,6 @@ pub enum ProcessState {
     Crashed,
     /// The process left and ended.
     Left,
-    /// The process stopped by itself because another node has its name.
-    Stopped,
 }
 
 /// A DNS fault on one machine.
@@ -170,8 +170,6 @@ pub(super) struct WrongDns {
 pub(crate) struct Process {
     pub(crate) node: Member,
     since: Instant,
-    /// Whether the node has got its next input early: see `lookahead`.
-    pub(super) has_handled_early: bool,
     /// The true time of the first timer, as the node told it after its last outputs.
     pub(super) first_timer: Option<Instant>,
     /// The time of the earliest wake-up in the cluster's queue.
@@ -218,6 +216,7 @@ impl Host {
             wrong_dns: None,
             last_probe: None,
             good_seeds: Vec::new(),
+            had_peers: false,
             rng,
         }
     }
@@ -226,7 +225,8 @@ impl Host {
     pub(crate) fn start(&mut self, now: Instant) {
         let identity = self.setup.identity(self.unix_millis(now), self.rng.random());
         let local = self.clock.local(now);
-        let config = self.setup.config.clone();
+        let mut config = self.setup.config.clone();
+        config.had_peers = self.had_peers;
         let seed = self.rng.random();
         let node = panics::node(|| Node::new(config, identity.clone(), seed, local))
             .unwrap_or_else(|error| panic!("{}: {error}", self.label));
@@ -242,7 +242,6 @@ impl Host {
         self.process = Some(Process {
             node,
             since: now,
-            has_handled_early: false,
             first_timer: None,
             wake: None,
             frozen: 0,
@@ -273,6 +272,10 @@ impl Host {
         self.ran = self.running_time(now);
         if let Some(process) = self.process.take() {
             self.record.last_status = Some(process.node.status());
+            if process.node.reach().state != NodeState::Joining {
+                let members = process.node.members();
+                self.had_peers = members.iter().any(|member| member.state != MemberState::Left);
+            }
         }
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use chisme_proto::{Command, DEFAULT_PORT, Input, MessageKind, RecordEdit, RequestId};
+use chisme_proto::{Command, DEFAULT_PORT, Input, RecordEdit, RequestId};
 
 use super::disturbance::{Disturbance, DisturbanceId};
 use super::event::Scheduled;
@@ -102,9 +102,10 @@ impl World {
         }
         let topic = "scenario".to_owned();
         let data = host.label.clone().into_bytes();
-        let request = UNTRACKED_REQUEST;
-        let kind = MessageKind::Once;
-        self.command(index, Command::Publish { request, topic, data, kind });
+        // The requests of a test count up from 1.
+        self.messages += 1;
+        let request = RequestId(u64::MAX - self.messages);
+        self.command(index, Command::Publish { request, topic, data });
         true
     }
 
@@ -131,8 +132,8 @@ impl World {
             self.feed(index, Input::LifelineEnded { lifeline, was_open });
         }
         if seeds_came {
-            let contacts = self.resolve_seeds(index);
-            self.pass_seeds(index, contacts);
+            let answer = self.resolve_seeds(index);
+            self.pass_seeds(index, answer);
         }
         self.feed(index, Input::Timeout);
         self.read_later(index);

@@ -16,8 +16,6 @@ use super::panics;
 pub(crate) enum Member {
     Chisme(Box<Node>),
     Baseline(Box<Baseline>),
-    /// The node is on the second thread: see `lookahead`.
-    Lent,
     /// One of the first two with errors injected by a test.
     #[cfg(test)]
     Faulty(Box<super::tests::FaultyNode>),
@@ -29,7 +27,6 @@ macro_rules! either {
         panics::node(|| match $member {
             Member::Chisme($node) => $call,
             Member::Baseline($node) => $call,
-            Member::Lent => unreachable!("the world waits for a lent node"),
             #[cfg(test)]
             Member::Faulty($node) => $call,
         })
@@ -98,7 +95,6 @@ impl Member {
             Member::Chisme(node) => node.usage().find(Usage::is_over),
             // The baseline is only measured. Its sizes are not limited.
             Member::Baseline(_) => None,
-            Member::Lent => unreachable!("the world waits for a lent node"),
             #[cfg(test)]
             Member::Faulty(node) => node.overfull(),
         }

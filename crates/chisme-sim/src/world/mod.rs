@@ -9,7 +9,6 @@
 //!   records which machines do not work as usual.
 //! - `host` is a machine with its `clock` and its process. The process runs a `member`: a production node or the
 //!   `baseline`. Its `process_log` contains what it has reported, and `view` the members in it.
-//! - `lookahead` finds inputs that nodes can handle early, on the `second_thread`.
 //! - `dissect` classifies datagrams, `hash` contains fast hashes, and `panics` attributes panics to nodes.
 
 mod baseline;
@@ -23,7 +22,6 @@ mod hash;
 mod host;
 mod host_probe;
 mod lifelines;
-mod lookahead;
 mod machines;
 mod member;
 mod network;
@@ -32,7 +30,6 @@ mod preformed;
 mod process_log;
 mod queue;
 mod routing;
-mod second_thread;
 #[cfg(test)]
 pub(crate) mod tests;
 mod topology;
@@ -44,7 +41,9 @@ use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use chisme_proto::{Config, DEFAULT_PORT, Event, Input, Instant, NodeName, Received};
+use chisme_proto::{
+    Config, DEFAULT_PORT, Event, Input, Instant, NodeName, PublishError, Received, RequestId,
+};
 use rand::SeedableRng;
 use rand::rngs::ChaCha8Rng;
 
@@ -53,7 +52,6 @@ pub(crate) use event::{Held, Lifeline, Scheduled, Sent};
 pub(crate) use hash::{Digest, FastMap};
 pub(crate) use host::{EPOCH_MILLIS, Host, Process};
 pub use host::{ProcessState, Setup, keys};
-use lookahead::Lookahead;
 pub(crate) use member::Member;
 pub use network::{Datagram, Network};
 pub(crate) use network::{EffectCounts, NodeSet, Pulse, RuleId, Scope, in_order, part_of_all};
@@ -67,8 +65,7 @@ pub(crate) use view::{SeenMember, View, change};
 
 /// Sees everything that happens in a world, and changes nothing.
 ///
-/// An observer that finds a broken rule calls [`World::broken`]. While time passes, it may read only the node of the machine that
-/// the call names, because others may be on the second thread.
+/// An observer that finds a broken rule calls [`World::broken`].
 pub(crate) trait Observer: Any + Send {
     /// An event is taken from the queue.
     fn begins(&mut self, _: &World, _event: &Scheduled) {}
@@ -85,7 +82,7 @@ pub(crate) trait Observer: Any + Send {
     /// A process ends. It still exists.
     fn ends(&mut self, _: &World, _machine: usize, _how: ProcessState) {}
 
-    /// A node gets an input. With a second thread, events of other machines may come before [`handled`](Self::handled).
+    /// A node gets an input.
     fn input(&mut self, _: &World, _machine: usize, _input: &Input<'_>) {}
 
     /// The node has handled the input. None of its outputs was executed yet.
@@ -97,8 +94,18 @@ pub(crate) trait Observer: Any + Send {
     /// A node reports an event to its user. Its record does not contain the event yet.
     fn event(&mut self, _: &World, _machine: usize, _event: &Event) {}
 
-    /// A node hands a message to its user, or says that messages are missing.
+    /// A node hands a message to its user, or says that messages may be missing.
     fn received(&mut self, _: &World, _machine: usize, _received: &Received) {}
+
+    /// A node answers a request to publish a message.
+    fn published(
+        &mut self,
+        _: &World,
+        _machine: usize,
+        _request: RequestId,
+        _result: Result<(), PublishError>,
+    ) {
+    }
 
     /// A machine sends a datagram, or the first bytes of a connection.
     fn sent(&mut self, _: &World, _sent: &Sent<'_>) {}
@@ -127,14 +134,14 @@ pub(crate) struct World {
     ephemeral_ports: EphemeralPorts,
     pub(crate) disturbances: Disturbances,
     queue: Queue<Scheduled>,
-    /// None if the world runs on one thread.
-    lookahead: Option<Lookahead>,
     /// How often timers have fired without time passing.
     spins: usize,
     /// The labels of the seed machines.
     pub(crate) seeds: Vec<String>,
     /// How many machines were moved to a new address of their own.
     moves: u16,
+    /// How many messages a scenario has published.
+    messages: u64,
     /// The open TCP connections.
     lifelines: BTreeMap<(usize, chisme_proto::LifelineId), Lifeline>,
     /// Datagrams held back by clogged links.
@@ -189,10 +196,10 @@ impl World {
             ephemeral_ports: EphemeralPorts::default(),
             disturbances: Disturbances::default(),
             queue: Queue::default(),
-            lookahead: None,
             spins: 0,
             seeds: vec!["n0".to_owned()],
             moves: 0,
+            messages: 0,
             lifelines: BTreeMap::new(),
             held: Vec::new(),
             datagram_log: DatagramLog::default(),

@@ -32,12 +32,6 @@ impl<T> Queue<T> {
         self.order.push(Reverse((at.as_nanos(), self.serial, place)));
     }
 
-    /// Returns when the first item is due.
-    pub(crate) fn first_due(&self) -> Option<Instant> {
-        let &Reverse((at, ..)) = self.order.peek()?;
-        Some(Instant::from_nanos(at))
-    }
-
     /// Removes and returns the first item, if it is due at `end` or earlier.
     pub(crate) fn pop_until(&mut self, end: Instant) -> Option<(Instant, T)> {
         let &Reverse((at, _, place)) = self.order.peek()?;

@@ -2,7 +2,6 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::thread::{self, ThreadId};
 
 use chisme_proto::{
     Input, Instant, MemberView, NodeName, NodeStatus, Output, Record, Session, Usage,
@@ -26,8 +25,6 @@ pub(crate) struct FaultyNode {
     pub(crate) hurries: bool,
     /// The method in which it panics.
     pub(crate) breaks_in: &'static str,
-    /// The only thread on which it handles inputs without a panic.
-    pub(crate) needs_thread: Option<ThreadId>,
     /// The error that appears after it rejected a datagram.
     pub(crate) on_rejection: Flaw,
     rejected: bool,
@@ -58,9 +55,6 @@ impl FaultyNode {
     }
 
     pub(crate) fn handle_input(&mut self, input: Input<'_>, now: Instant) {
-        if let Some(needed) = self.needs_thread {
-            assert!(thread::current().id() == needed, "this is another thread");
-        }
         let rejections = |node: &Member| -> u64 {
             node.status().counters.rejections().map(|(_, count)| count).sum()
         };

@@ -96,6 +96,7 @@ pub struct Builder {
     max_members: Option<usize>,
     forget_after: Option<Duration>,
     lifelines: bool,
+    had_peers: bool,
     encryption: Encryption,
     allowed: Vec<IpNet>,
     save_cookie: Option<SaveCookie>,
@@ -129,6 +130,7 @@ impl Builder {
             max_members: None,
             forget_after: None,
             lifelines: true,
+            had_peers: false,
             encryption: Encryption::Off,
             allowed: Vec::new(),
             save_cookie: None,
@@ -175,6 +177,13 @@ impl Builder {
     /// 65,536. If other members let more in, the node logs a warning, and lists up to twice as many.
     pub const fn max_members(mut self, members: usize) -> Self {
         self.max_members = Some(members);
+        self
+    }
+
+    /// Sets whether the previous process of this node had peers. If so, the node is [joining](crate::NodeState::Joining) for
+    /// up to 90 s even if it has no seeds, because those peers will look for it. Default false.
+    pub const fn had_peers(mut self, had_peers: bool) -> Self {
+        self.had_peers = had_peers;
         self
     }
 
@@ -310,6 +319,7 @@ impl Builder {
         config.max_members = self.max_members.unwrap_or(config.max_members);
         config.forget_after = self.forget_after.unwrap_or(config.forget_after);
         config.lifelines = self.lifelines;
+        config.had_peers = self.had_peers;
         config.allowed.clone_from(&self.allowed);
         config.validate()?;
         Ok(config)

@@ -197,7 +197,7 @@ impl Cluster {
             return false;
         }
         let health = self.health();
-        if health.has_joined {
+        if health.state.has_joined() {
             return true;
         }
         let age = self.channels.clock.now().saturating_since(Instant::default());

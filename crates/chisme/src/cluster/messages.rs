@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::task::{self, Poll};
 use std::time::Duration;
 
-use chisme_proto::{MessageKind, PublishError as Refused, Received};
+use chisme_proto::{PublishError, Received};
 use futures_core::Stream;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::timeout;
 
-use super::handle::{Cluster, Stopped};
+use super::handle::Cluster;
 use super::stream_adapter::StreamAdapter;
 use crate::driver::Request;
 use crate::view::subscriptions::Reader;
@@ -18,25 +18,16 @@ use crate::view::subscriptions::Reader;
 /// The maximum number of messages of this node that are in flight.
 pub(super) const MAX_IN_FLIGHT: usize = 64;
 
-/// How long a message waits for its turn and for its acknowledgements.
-const PUBLISH_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Why [`Cluster::publish`] has failed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum PublishError {
-    /// The message exceeds a limit, or too few members have confirmed it. The text says which.
-    #[error(transparent)]
-    Message(#[from] Refused),
-    /// The node has stopped.
-    #[error(transparent)]
-    Stopped(#[from] Stopped),
-}
+/// How long a message waits for its turn.
+const TURN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Messages to all members.
 impl Cluster {
-    /// Sends a message to the readers of a topic on all members that are up, this one included. Returns when two other
-    /// members have it, or one after a second, so that it survives this process.
+    /// Sends a message to the readers of a topic on all members, this one included. Returns when two other members have it,
+    /// or one after a second, so that it survives this process. Every reader then gets the message, or [`Received::Missed`].
+    ///
+    /// While the node is [joining](crate::NodeState::Joining), the call waits for up to 5 s. A node that is the
+    /// [first](crate::NodeState::First), or whose peers have all ended, delivers to its own readers and returns at once.
     ///
     /// A message may have 16 KiB with its topic. It is not stored: work that must be done belongs in a queue.
     ///
@@ -48,45 +39,25 @@ impl Cluster {
     /// ```
     ///
     /// # Errors
-    /// [`PublishError`] if the message is too long, or was not confirmed within 5 s. In the second case some members may have
-    /// it. While 64 messages are under way, the next one waits for up to 5 s.
+    /// [`PublishError`] if the message is too long, if the node has not joined or is cut off, or if no member has confirmed
+    /// the message within 5 s. Only in the last case [some readers may get it](PublishError::may_have_been_delivered).
+    /// While 64 messages are in flight, the next one waits for up to 5 s.
     pub async fn publish(&self, topic: &str, data: impl Into<Vec<u8>>) -> Result<(), PublishError> {
-        self.publish_as(MessageKind::Once, topic, data.into()).await
-    }
-
-    /// Like [`publish`](Self::publish). The message replaces the latest one of its topic, and later subscribers and newcomers
-    /// get it first. It outlives this node, but not the cluster. At most 256 topics have one, each of up to 1,000 bytes, and of
-    /// 64 KiB together.
-    ///
-    /// # Errors
-    /// As for [`publish`](Self::publish), or if there are too many topics.
-    pub async fn publish_latest(
-        &self,
-        topic: &str,
-        data: impl Into<Vec<u8>>,
-    ) -> Result<(), PublishError> {
-        self.publish_as(MessageKind::Latest, topic, data.into()).await
-    }
-
-    async fn publish_as(
-        &self,
-        kind: MessageKind,
-        topic: &str,
-        data: Vec<u8>,
-    ) -> Result<(), PublishError> {
-        let end = Instant::now() + PUBLISH_TIMEOUT;
-        let turn = timeout_at(end, self.channels().publishing.acquire());
-        let _turn = turn.await.map_err(|_| Refused::Busy)?.map_err(|_| Stopped)?;
+        let data = data.into();
+        let turn = timeout(TURN_TIMEOUT, self.channels().publishing.acquire()).await;
+        let _turn = turn.map_err(|_| PublishError::Busy)?.map_err(|_| PublishError::Stopped)?;
         let (answer, result) = oneshot::channel();
-        self.request(Request::Publish { topic: topic.to_owned(), data, kind, answer }).await?;
-        let result = timeout_at(end, result).await.map_err(|_| Refused::NotConfirmed)?;
-        Ok(result.map_err(|_| Stopped)??)
+        let request = Request::Publish { topic: topic.to_owned(), data, answer };
+        self.request(request).await.map_err(|_| PublishError::Stopped)?;
+        // A node answers the messages that it has sent before it stops.
+        result.await.unwrap_or(Err(PublishError::Stopped))
     }
 
-    /// Returns the messages of a topic from now on. The latest message comes first, if the topic has one.
+    /// Returns the messages of a topic from now on.
     ///
-    /// If messages of a member do not arrive, or this reader is 1,024 messages late, it gets [`Received::Missed`] in their
-    /// place, some seconds after the loss. So a cache that is cleared then is never wrong:
+    /// The reader gets [`Received::Missed`] whenever its node cannot show that it has every message, and if it is 1,024
+    /// messages behind. Clear a cache then. While a partition lasts, the cache may be stale; `Missed` comes again when the
+    /// partition heals.
     ///
     /// ```no_run
     /// use std::collections::HashMap;
@@ -98,7 +69,7 @@ impl Cluster {
     ///     while let Some(received) = messages.next().await {
     ///         match received {
     ///             Received::Message(message) => _ = cache.remove(&*message.text()),
-    ///             Received::Missed { .. } => cache.clear(),
+    ///             Received::Missed => cache.clear(),
     ///         }
     ///     }
     /// }
@@ -107,7 +78,7 @@ impl Cluster {
         Messages::new(self.channels().subscriptions.subscribe(Some(topic)))
     }
 
-    /// Returns the messages of all topics from now on, after the latest one of each topic.
+    /// Returns the messages of all topics from now on.
     pub fn subscribe_all(&self) -> Messages {
         Messages::new(self.channels().subscriptions.subscribe(None))
     }
@@ -127,7 +98,7 @@ impl Messages {
         }))
     }
 
-    /// Returns the next message, or a notice that some are missing. None after the node has stopped or its last handle was
+    /// Returns the next message, or a notice that some may be missing. None after the node has stopped or its last handle was
     /// dropped.
     ///
     /// Cancel safe.

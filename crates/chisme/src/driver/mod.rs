@@ -16,8 +16,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chisme_proto::{
-    Command, Contact, ContactReport, Cookie, Event as NodeEvent, Input, KeyId, MemberKeys, Node,
-    Output, ProbeId, PublishError, RecordError, RequestId, Sibling, StopReason,
+    Command, ContactReport, Cookie, Event as NodeEvent, Input, KeyId, MemberKeys, Node, Output,
+    ProbeId, PublishError, RecordError, RequestId, Sibling, StopReason,
 };
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
@@ -96,7 +96,7 @@ pub(crate) struct State {
     host_probes: JoinSet<Option<Input<'static>>>,
     /// Datagrams that wait for a reply at a new socket. Behind a virtual address, a new flow may reach another host.
     awaiting_reply: JoinSet<Option<(SocketAddr, Vec<u8>)>>,
-    lookups: JoinSet<Vec<Contact>>,
+    lookups: JoinSet<Input<'static>>,
     lookup_wanted: bool,
     /// Events that readers have not seen yet.
     events: Vec<NodeEvent>,
@@ -132,7 +132,8 @@ enum Wake {
     /// The reply to a datagram in `awaiting_reply`, with its sender. None if there was none in time.
     ReplyAtNewSocket(Option<(SocketAddr, Vec<u8>)>),
     Lifeline(LifelineEvent),
-    Seeds(Vec<Contact>),
+    /// A look-up of the seeds has ended, with this input for the node.
+    Seeds(Input<'static>),
     /// The cookie of this key has been saved, or could not be saved.
     Saved(Option<KeyId>),
     Siblings(Vec<Sibling>),
@@ -174,10 +175,10 @@ impl Driver {
                 }
                 Wake::Request(Some(request)) => self.handle_request(request),
                 Wake::Request(None) => return,
-                Wake::Seeds(contacts) => {
+                Wake::Seeds(found) => {
                     // The system clock may have been adjusted since the last look-up.
                     self.input(Input::Command(Command::SetClock(unix_millis())));
-                    self.input(Input::SeedsResolved(contacts));
+                    self.input(found);
                 }
                 Wake::Saved(Some(key)) => self.input(Input::Command(Command::SetSaved(key))),
                 // A newer cookie may wait.
@@ -228,7 +229,9 @@ impl Driver {
                 Wake::ReplyAtNewSocket(reply.ok().flatten())
             }
             event = self.lifelines.next_event() => Wake::Lifeline(event),
-            Some(found) = self.state.lookups.join_next() => Wake::Seeds(found.unwrap_or_default()),
+            Some(found) = self.state.lookups.join_next() => {
+                Wake::Seeds(found.unwrap_or(Input::SeedsUnanswered(Vec::new())))
+            }
             Some(saved) = self.state.saving.join_next() => Wake::Saved(saved.unwrap_or_default()),
             siblings = changed(&mut self.siblings) => Wake::Siblings(siblings),
         }
@@ -326,6 +329,11 @@ impl Driver {
                         let _ = answer.send(result);
                     }
                 }
+                Output::StateChanged(_) => self.publish_state(),
+                Output::Received(missed @ chisme_proto::Received::Missed) => {
+                    // Deliver first: a task that subscribes when it sees the join must not get the `Missed` of the join.
+                    self.publisher.messages.0.deliver(&missed);
+                }
                 Output::Received(received) => {
                     // Publish first: the snapshot must contain the sender when a reader gets the message.
                     self.publish();
@@ -409,7 +417,14 @@ impl Driver {
         if self.state.lookup_wanted && self.state.lookups.is_empty() {
             self.state.lookup_wanted = false;
             let seeds = Arc::clone(&self.seeds);
-            let lookup = async move { seeds.resolve_all().await };
+            let lookup = async move {
+                let contacts = seeds.resolve_all().await;
+                if seeds.have_all_answered() {
+                    Input::SeedsResolved(contacts)
+                } else {
+                    Input::SeedsUnanswered(contacts)
+                }
+            };
             self.state.lookups.spawn(lookup.instrument(crate::telemetry::log::lookup_span()));
         }
     }

@@ -56,6 +56,12 @@ impl Driver {
         }
     }
 
+    /// Publishes the state of the node, which may change without an event.
+    pub(super) fn publish_state(&mut self) {
+        self.publish();
+        self.publisher.snapshots.send_modify(|published| published.reach = self.node.reach());
+    }
+
     pub(super) fn publish_event(&mut self, event: Event) {
         // Sending fails if no reader exists.
         let version = self.state.version;

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chisme_proto::{
-    Command, Contact, ContactReport, Encryption, Input, KeyChange, KeyRing, MemberKeys,
-    MessageKind, NodeName, PublishError, RecordEdit, RecordError, RequestId,
+    Command, Contact, ContactReport, Encryption, Input, KeyChange, KeyRing, MemberKeys, NodeName,
+    PublishError, RecordEdit, RecordError, RequestId,
 };
 use tokio::sync::oneshot;
 
@@ -37,7 +37,6 @@ pub(crate) enum Request {
     Publish {
         topic: String,
         data: Vec<u8>,
-        kind: MessageKind,
         answer: oneshot::Sender<Result<(), PublishError>>,
     },
     Leave,
@@ -80,9 +79,9 @@ impl Driver {
                 }
                 Command::EditRecord { request: id, edit }
             }
-            Request::Publish { topic, data, kind, answer } => {
+            Request::Publish { topic, data, answer } => {
                 self.state.published.insert(id, answer);
-                Command::Publish { request: id, topic, data, kind }
+                Command::Publish { request: id, topic, data }
             }
             Request::Forget(name) => Command::Forget(name),
             Request::Leave => Command::Leave,

@@ -291,6 +291,18 @@ impl Seeds {
         self.known()
     }
 
+    /// Returns whether every source has answered its last look-up. "No such name" is an answer.
+    pub(crate) fn have_all_answered(&self) -> bool {
+        let answers = self.answers.lock().unwrap_or_else(PoisonError::into_inner);
+        answers.iter().all(|answer| match &answer.last {
+            SeedOutcome::Found(_) => true,
+            SeedOutcome::Failed(error) => {
+                matches!(error, SeedError::NoSuchName | SeedError::NoData)
+            }
+            SeedOutcome::NotAsked => false,
+        })
+    }
+
     /// Returns the contacts in use of all sources.
     fn known(&self) -> Vec<Contact> {
         let answers = self.answers.lock().unwrap_or_else(PoisonError::into_inner);

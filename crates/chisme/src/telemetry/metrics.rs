@@ -108,7 +108,7 @@ pub(crate) fn report(
     ] {
         gauge!("chisme_members", "state" => state).set(members as f64);
     }
-    gauge!("chisme_cut_off").set(f64::from(u8::from(health.is_cut_off)));
+    gauge!("chisme_cut_off").set(f64::from(u8::from(health.state == crate::NodeState::CutOff)));
     gauge!("chisme_seed_contacts").set(seeds as f64);
     metrics.sent.report("sent");
     metrics.received.report("received");

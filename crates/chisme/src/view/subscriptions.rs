@@ -1,12 +1,12 @@
 //! The message queues of subscribers. Each subscriber has its own queue, so a slow one delays nobody.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-use chisme_proto::{Message, MessageKind, NodeName, Received};
+use chisme_proto::Received;
 use tokio::sync::Notify;
 
-/// The maximum number of messages that wait for a reader. After that, it gets one `Missed` for each sender.
+/// The maximum number of messages that wait for a reader. It gets one `Missed` in place of further ones.
 const QUEUE_CAPACITY: usize = 1_024;
 
 /// All readers of a node.
@@ -16,7 +16,6 @@ pub(crate) struct Subscriptions(Mutex<State>);
 #[derive(Debug, Default)]
 struct State {
     readers: Vec<Weak<Reader>>,
-    latest: BTreeMap<Arc<str>, Message>,
     has_ended: bool,
 }
 
@@ -31,21 +30,13 @@ pub(crate) struct Reader {
 #[derive(Debug, Default)]
 struct Queue {
     waiting: VecDeque<Received>,
-    /// The senders whose messages found no room. The queue has a `Missed` of each.
-    missed: BTreeSet<NodeName>,
     has_ended: bool,
 }
 
 impl Subscriptions {
     pub(crate) fn subscribe(&self, topic: Option<&str>) -> Arc<Reader> {
         let mut state = lock(&self.0);
-        let mut queue = Queue { has_ended: state.has_ended, ..Queue::default() };
-        for (of, message) in &state.latest {
-            if topic.is_none_or(|topic| topic == &**of) {
-                queue.waiting.push_back(Received::Message(message.clone()));
-            }
-        }
-        let queue = Mutex::new(queue);
+        let queue = Mutex::new(Queue { has_ended: state.has_ended, ..Queue::default() });
         let changed = Notify::new();
         let reader = Arc::new(Reader { topic: topic.map(Into::into), queue, changed });
         state.readers.retain(|reader| reader.strong_count() > 0);
@@ -55,17 +46,10 @@ impl Subscriptions {
 
     /// Gives a message to the readers of its topic. If some are missing, their topics are unknown, so all readers hear of it.
     pub(crate) fn deliver(&self, received: &Received) {
-        let mut state = lock(&self.0);
-        let mut topic = None;
-        if let Received::Message(message) = received {
-            topic = Some(&message.topic);
-            if message.kind == MessageKind::Latest {
-                state.latest.insert(Arc::clone(&message.topic), message.clone());
-            }
-        }
+        let state = lock(&self.0);
         for reader in state.readers.iter().filter_map(Weak::upgrade) {
-            let follows = match (&reader.topic, topic) {
-                (Some(of), Some(topic)) => **of == **topic,
+            let follows = match (&reader.topic, received) {
+                (Some(topic), Received::Message(message)) => **topic == *message.topic,
                 _ => true,
             };
             if follows {
@@ -101,7 +85,7 @@ impl Reader {
         loop {
             {
                 let mut queue = lock(&self.queue);
-                if let Some(received) = queue.take() {
+                if let Some(received) = queue.waiting.pop_front() {
                     return Some(received);
                 }
                 if queue.has_ended {
@@ -115,38 +99,11 @@ impl Reader {
 
 impl Queue {
     fn add(&mut self, received: &Received) {
-        let from = received.from();
-        let is_full = self.waiting.len() >= QUEUE_CAPACITY || self.missed.contains(from);
-        if !is_full {
+        if matches!(received, Received::Message(_)) && self.waiting.len() < QUEUE_CAPACITY {
             self.waiting.push_back(received.clone());
-            return;
+        } else if self.waiting.back() != Some(&Received::Missed) {
+            self.waiting.push_back(Received::Missed);
         }
-        if let Some(topic) = topic_of_latest(received) {
-            // The reader needs it. It takes the place of the one before it, so at most one of each topic waits.
-            self.waiting.retain(|other| topic_of_latest(other) != Some(topic));
-            self.waiting.push_back(received.clone());
-            return;
-        }
-        if self.missed.contains(from) {
-            return;
-        }
-        self.missed.insert(from.clone());
-        self.waiting.push_back(Received::Missed { from: from.clone() });
-    }
-
-    fn take(&mut self) -> Option<Received> {
-        let received = self.waiting.pop_front()?;
-        if let Received::Missed { from } = &received {
-            self.missed.remove(from);
-        }
-        Some(received)
-    }
-}
-
-fn topic_of_latest(received: &Received) -> Option<&str> {
-    match received {
-        Received::Message(message) if message.kind == MessageKind::Latest => Some(&message.topic),
-        _ => None,
     }
 }
 
@@ -158,28 +115,17 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 mod tests {
     use super::*;
 
-    fn missed(from: &str) -> Received {
-        Received::Missed { from: from.parse().expect("a name") }
-    }
-
     #[tokio::test]
-    async fn slow_reader_misses_once_for_each_sender() {
+    async fn unread_missed_in_a_row_become_one() {
         let subscriptions = Subscriptions::default();
         let reader = subscriptions.subscribe(Some("cache"));
-        for _ in 0..QUEUE_CAPACITY {
-            subscriptions.deliver(&missed("a@h"));
-        }
-        for from in ["b@h", "c@h", "b@h", "c@h"] {
-            subscriptions.deliver(&missed(from));
-        }
-        for _ in 0..QUEUE_CAPACITY {
-            assert_eq!(reader.next().await, Some(missed("a@h")));
-        }
-        assert_eq!(reader.next().await, Some(missed("b@h")));
-        subscriptions.deliver(&missed("b@h"));
-        assert_eq!(reader.next().await, Some(missed("c@h")));
-        assert_eq!(reader.next().await, Some(missed("b@h")));
+        subscriptions.deliver(&Received::Missed);
+        subscriptions.deliver(&Received::Missed);
+        assert_eq!(reader.next().await, Some(Received::Missed));
+        // The reader may have filled its cache again.
+        subscriptions.deliver(&Received::Missed);
         subscriptions.end();
+        assert_eq!(reader.next().await, Some(Received::Missed));
         assert_eq!(reader.next().await, None);
     }
 }

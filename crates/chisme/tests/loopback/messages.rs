@@ -1,15 +1,21 @@
 //! Messages between real nodes.
 
-use chisme::{Cluster, Messages, PublishError, Received};
+use chisme::{Cluster, Cookie, Messages, NodeState, PublishError, Received};
 use tokio::time::timeout;
 
 use super::{SOON, impatient, join, started};
 
-/// Returns the sender and the text of the next message.
+async fn next_received(messages: &mut Messages) -> Received {
+    timeout(SOON, messages.next()).await.expect("in time").expect("the node runs")
+}
+
+/// Returns the sender and the text of the next message. It skips `Missed`, which a join or a Down may cause at any time.
 async fn next(messages: &mut Messages) -> (String, String) {
-    let received = timeout(SOON, messages.next()).await.expect("in time").expect("the node runs");
-    let Received::Message(message) = received else { panic!("{received:?}") };
-    (message.from.to_string(), message.text().into_owned())
+    loop {
+        if let Received::Message(message) = next_received(messages).await {
+            return (message.from.to_string(), message.text().into_owned());
+        }
+    }
 }
 
 async fn pair() -> (Cluster, Cluster) {
@@ -36,41 +42,34 @@ async fn readers_of_topic_get_messages_in_order() {
     }
     a.leave().await;
     assert!(timeout(SOON, here.next()).await.expect("in time").is_none());
-    assert_eq!(a.publish("cache", "late").await, Err(PublishError::Stopped(chisme::Stopped)));
+    assert_eq!(a.publish("cache", "late").await, Err(PublishError::Stopped));
 }
 
 #[tokio::test]
-async fn later_subscriber_and_newcomer_get_latest_message() {
-    let (a, b) = pair().await;
-    a.publish_latest("settings", "old").await.expect("b has it");
-    let mut early = b.subscribe("settings");
-    assert_eq!(next(&mut early).await.1, "old");
-    b.publish_latest("settings", "new").await.expect("a has it");
-    assert_eq!(next(&mut early).await.1, "new");
-    assert_eq!(next(&mut b.subscribe("settings")).await, ("b@h".to_owned(), "new".to_owned()));
-    b.leave().await;
-    let c = started("c@h").await;
-    let mut messages = c.subscribe("settings");
-    join(&c, &a).await;
-    assert_eq!(next(&mut messages).await, ("b@h".to_owned(), "new".to_owned()));
-}
-
-#[tokio::test]
-async fn slow_reader_gets_the_last_latest_message() {
+async fn slow_reader_gets_one_missed() {
     let alone = started("a@h").await;
     let mut messages = alone.subscribe_all();
     for n in 0..1_030 {
         alone.publish("cache", format!("{n}")).await.expect("nobody else must have it");
     }
-    for n in 0..3 {
-        alone.publish_latest("settings", format!("{n}")).await.expect("nobody else must have it");
-    }
     for n in 0..1_024 {
         assert_eq!(next(&mut messages).await.1, format!("{n}"));
     }
-    let missed = messages.next().await.expect("the node runs");
-    assert!(matches!(missed, Received::Missed { .. }), "{missed:?}");
-    assert_eq!(next(&mut messages).await.1, "2");
+    alone.publish("cache", "next").await.expect("nobody else must have it");
+    assert_eq!(next_received(&mut messages).await, Received::Missed);
+    assert!(matches!(next_received(&mut messages).await, Received::Message(_)));
+    assert_eq!(alone.health().state, NodeState::First);
+}
+
+#[tokio::test]
+async fn node_that_has_not_joined_sends_nothing() {
+    let silent = std::net::UdpSocket::bind("127.0.0.1:0").expect("a free port");
+    let seed = silent.local_addr().expect("it is bound").to_string();
+    let builder = Cluster::builder("a@h").cookie(Cookie::random()).seed(&seed);
+    let node = builder.bind(([127, 0, 0, 1], 0).into()).start().await.expect("it starts");
+    let error = node.publish("cache", "user:42").await.expect_err("nobody has it");
+    assert_eq!((error, error.may_have_been_delivered()), (PublishError::NotJoined, false));
+    assert_eq!(node.health().state, NodeState::Joining);
 }
 
 #[tokio::test]

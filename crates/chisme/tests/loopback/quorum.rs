@@ -49,12 +49,12 @@ async fn refused_or_stopped_node_is_never_ready() {
 async fn health_counts_members_and_remembers_contact() {
     let (a, b) = (with_default_timeouts("a@h").await, started("b@h").await);
     let alone = a.health();
-    assert_eq!((alone.alive, alone.has_joined, alone.last_heard), (1, false, None));
+    assert_eq!((alone.alive, alone.state.has_joined(), alone.last_heard), (1, false, None));
     let before = Instant::now();
     join(&b, &a).await;
     b.wait_for_members(2, SOON).await.expect("they have met");
     let health = a.health();
-    assert_eq!((health.alive, health.has_joined, health.is_cut_off), (2, true, false));
+    assert_eq!((health.alive, health.state), (2, chisme::NodeState::Joined));
     assert!(health.last_heard.is_some_and(|since| since <= before.elapsed()));
     // The process of the other node ends. The node knows that, so it is not cut off.
     drop(b);
@@ -62,5 +62,5 @@ async fn health_counts_members_and_remembers_contact() {
     // Longer than the silence after which a node that misses a member is cut off.
     tokio::time::sleep(Duration::from_secs(4)).await;
     let health = a.health();
-    assert_eq!((health.alive, health.down, health.is_cut_off), (1, 1, false));
+    assert_eq!((health.alive, health.down, health.state), (1, 1, chisme::NodeState::Joined));
 }

@@ -71,9 +71,9 @@ async fn handle(args: &SubscribeArgs, line: &MessageLine) -> anyhow::Result<()> 
 }
 
 fn print(line: &MessageLine) -> anyhow::Result<()> {
-    let from = line.from.as_deref().unwrap_or("some members");
+    let from = line.from.as_deref().unwrap_or_default();
     match line.event {
-        MessageEvent::Missed => complain(&format!("messages of {from} are missing")),
+        MessageEvent::Missed => complain("messages may be missing here"),
         MessageEvent::Message => {
             out(&format!("{from} {}\n", visible(line.data.as_deref().unwrap_or_default())))?;
         }

@@ -26,6 +26,7 @@ fn text(report: &StatusReport, socket: &Path) -> String {
     let mut lines: Vec<(&str, String)> = Vec::new();
     let name = format!("{} (pid {}, session {})", report.name, report.pid, report.session);
     lines.push(("node", name));
+    lines.push(("state", report.health.state.to_string()));
     lines.push(("socket", socket.display().to_string()));
     lines.push(("cluster", report.cluster.clone()));
     lines.push(("cookie", format!("from {}", report.cookie)));

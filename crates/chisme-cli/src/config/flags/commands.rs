@@ -199,13 +199,11 @@ pub(crate) enum Command {
         #[arg(long)]
         json: bool,
     },
-    /// Send a message to all members. Exit status 1 if no two of them have it after 5 seconds.
+    /// Send a message to all members. Exit status 1 if the node has not joined or is cut off, or if no member confirms the
+    /// message within 5 seconds.
     #[command(after_help = "Examples:\n  chisme publish cache user:42\n  \
-        chisme publish --latest settings \"$(cat settings.json)\"")]
+        echo reload | chisme publish settings -")]
     Publish {
-        /// Replace the latest message of the topic. Later subscribers and newcomers get it first.
-        #[arg(long)]
-        latest: bool,
         /// Its topic.
         #[arg(value_name = "TOPIC")]
         topic: String,

@@ -9,18 +9,18 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::sse::{Event, Sse};
 use axum::response::{IntoResponse, Response};
 use chisme::PublishError;
-use chisme::proto::{MAX_TOPIC_BYTES, PublishError as MessageError};
+use chisme::proto::MAX_TOPIC_BYTES;
 use tokio::time::timeout;
 
 use super::events::KEEP_ALIVE_INTERVAL;
 use crate::api::messages::PublishRequest;
-use crate::http::errors::{invalid, or_stopped, problem};
+use crate::http::errors::{invalid, problem};
 use crate::http::handler_state::HandlerState;
 use crate::http::json_body::JsonBody;
 #[cfg(test)]
 use crate::http::openapi::responses::{Done, Forbidden, Invalid, Malformed, Unavailable};
 
-/// Server-sent events: the latest message of the topic, if it has one, and then each message.
+/// Server-sent events: each message of the topic, and `missed` where messages may be missing.
 ///
 /// A client that connects again with `Last-Event-ID` gets what it has missed, or an event `missed`. Events with an id alone
 /// come at the start and in silence.
@@ -41,7 +41,7 @@ pub(crate) async fn messages(
     headers: HeaderMap,
 ) -> Response {
     if topic.len() > MAX_TOPIC_BYTES {
-        return invalid(MessageError::Topic);
+        return invalid(format!("a topic has at most {MAX_TOPIC_BYTES} bytes"));
     }
     let known = headers.get("last-event-id").and_then(|id| id.to_str().ok());
     let reader = shared.agent.messages.read(topic, known);
@@ -62,7 +62,8 @@ pub(crate) async fn messages(
 
 /// Send a message to all members.
 ///
-/// The answer comes when two of them have it.
+/// The answer comes when two of them have it, or one after a second. The text of an error says whether the message may have
+/// been delivered.
 #[cfg_attr(test, utoipa::path(
     post, path = "/v1/messages/{name}",
     params(("name" = String, Path, description = "The topic. It may contain slashes.")),
@@ -74,18 +75,9 @@ pub(crate) async fn publish(
     Path(topic): Path<String>,
     JsonBody(message): JsonBody<PublishRequest>,
 ) -> Response {
-    let cluster = &shared.agent.cluster;
-    let published = if message.latest {
-        cluster.publish_latest(&topic, message.data).await
-    } else {
-        cluster.publish(&topic, message.data).await
-    };
-    match published {
+    match shared.agent.cluster.publish(&topic, message.data).await {
         Ok(()) => Json(()).into_response(),
-        Err(PublishError::Stopped(stopped)) => or_stopped::<()>(Err(stopped)),
-        Err(PublishError::Message(error @ (MessageError::Busy | MessageError::NotConfirmed))) => {
-            problem(StatusCode::SERVICE_UNAVAILABLE, error.to_string())
-        }
-        Err(error) => invalid(error),
+        Err(error @ (PublishError::Topic | PublishError::TooLong(_))) => invalid(error),
+        Err(error) => problem(StatusCode::SERVICE_UNAVAILABLE, error.to_string()),
     }
 }

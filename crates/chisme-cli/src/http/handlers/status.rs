@@ -39,7 +39,7 @@ pub(crate) async fn ready(State(shared): State<HandlerState>) -> Response {
     let ready = cluster.is_ready(READY_ALONE_AFTER);
     let health = cluster.health();
     let reason = match ready {
-        true if health.has_joined => "the node has joined the cluster",
+        true if health.state.has_joined() => "the node has joined the cluster",
         true => "the node has met nobody: it may be the first one",
         false if health.is_refused => "the cluster refuses this node: `chisme status` says why",
         false => "the node is looking for others",

@@ -92,7 +92,7 @@ impl Verifier {
             return;
         };
         let transmission =
-            if copies.sent == 0 { Transmission::Periodic } else { Transmission::Plain };
+            if copies.sent == 0 { Transmission::WithDigest } else { Transmission::Plain };
         copies.send(*to, message, transmission, cx);
         if copies.is_overdue(cx) {
             let count = cx.config.detector.indirect_probes.into();

@@ -116,7 +116,7 @@ fn may_be_frozen(verification: &Verification) -> bool {
 fn transmission(verification: &Verification, target: &Entry) -> Transmission {
     match &verification.state {
         State::Probing if verification.probes.sent == 0 && verification.to_exceed.is_none() => {
-            Transmission::Periodic
+            Transmission::WithDigest
         }
         State::Probing | State::Disconnected(_) | State::Suspecting(_) | State::Frozen => {
             verification.probes.watched(target)

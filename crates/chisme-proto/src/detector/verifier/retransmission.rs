@@ -53,7 +53,7 @@ impl Retransmission {
         }
         self.sent += 1;
         match transmission {
-            Transmission::Periodic => cx.counters.probes_sent += 1,
+            Transmission::WithDigest => cx.counters.probes_sent += 1,
             _ => cx.counters.probes_repeated += 1,
         }
         cx.send_now(to, message.clone().into(), transmission);

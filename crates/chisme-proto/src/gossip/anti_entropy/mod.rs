@@ -1,4 +1,4 @@
-//! Anti-entropy over members and their records: finds what gossip has missed.
+//! Anti-entropy over members and what they have published: finds what gossip has missed.
 //!
 //! digest differs → digests of all buckets → pages of those that differ (see `pages`). The next round repairs what is
 //! lost on the way. PROTOCOL.md has the messages under "Gossip and anti-entropy".
@@ -14,6 +14,7 @@ use crate::context::{Action, Context, MtuSignal, Spread, Timer};
 use crate::limit::{Rate, RateLimiter, TokenBucket};
 use crate::membership::{Entry, Peer, StatusChange};
 use crate::types::{BucketBits, Id, Index, NameHash};
+use crate::wire::envelope::MIN_DATAGRAM;
 use crate::wire::{Body, SyncBody, SyncPage};
 use crate::{Instant, Usage};
 use pages::{MAX_POSTPONED, PageRequest, Postponed};
@@ -75,6 +76,8 @@ pub(crate) struct AntiEntropy {
     spread: TokenBucket,
     /// The sender of the last page, and the name hash up to which it went.
     last_page: Option<(Index, NameHash)>,
+    /// When this node started a comparison that has brought no page yet.
+    unanswered_since: Option<Instant>,
 }
 
 impl AntiEntropy {
@@ -92,6 +95,7 @@ impl AntiEntropy {
             postponed: BTreeMap::new(),
             spread: TokenBucket::new(REBROADCAST_RATE, now),
             last_page: None,
+            unanswered_since: None,
         }
     }
 
@@ -125,6 +129,13 @@ impl AntiEntropy {
     pub(crate) const fn note_change(&mut self, now: Instant) {
         self.changed_at = now;
         self.pause = SETTLE_TIME;
+    }
+
+    /// A sender has announced another message number. Unlike other changes, that does not hold back the next comparison:
+    /// steady messages would starve it.
+    pub(crate) fn note_checkpoint(&mut self, now: Instant) {
+        self.pause = SETTLE_TIME;
+        self.pause_ends = self.pause_ends.min(now + SETTLE_TIME);
     }
 
     /// The embedder gave the same members to all nodes, so a comparison can wait.
@@ -245,7 +256,11 @@ impl AntiEntropy {
     /// Asks a member for all that it knows and this node does not.
     pub(crate) fn compare(&mut self, to: Id, cx: &mut Context<'_>) {
         cx.counters.sync_comparisons += 1;
-        let longest = u16::try_from(cx.local.mtu).unwrap_or(u16::MAX);
+        // The last answer may have been too long. A node that compares rarely loses too few pages for MTU discovery
+        // (`narrow-tunnel`: one of five runs never converges).
+        let is_repeated = cx.now - *self.unanswered_since.get_or_insert(cx.now) >= SETTLE_TIME;
+        let longest = if is_repeated { MIN_DATAGRAM } else { cx.local.mtu };
+        let longest = u16::try_from(longest).unwrap_or(u16::MAX);
         let bucket_bits = BucketBits::for_members(cx.members.up());
         let digests = cx.bucket_digests().shortened(bucket_bits, cx.rng.random());
         cx.send_to(to, Body::Sync(SyncBody::Buckets(Box::new(digests), longest)));

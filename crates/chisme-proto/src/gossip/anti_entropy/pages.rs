@@ -11,12 +11,9 @@ use super::{AntiEntropy, PAGE_RATE_PER_ADDRESS};
 use crate::MemberState;
 use crate::context::{Action, Context, MtuSignal, Timer};
 use crate::membership::Entry;
-use crate::types::{BucketSet, Id, Index, NameHash, Status};
-use crate::wire::envelope::MAX_BODY;
-use crate::wire::{Body, MIN_UPDATE_LEN, SyncBody, SyncPage, SyncRow, encoded_len};
-
-/// No member can ask for shorter datagrams than that.
-const MIN_PAGE_LEN: usize = 750;
+use crate::types::{BucketSet, Id, Index, NameHash, Progress, Status};
+use crate::wire::envelope::{MAX_BODY, MIN_DATAGRAM};
+use crate::wire::{Body, MIN_UPDATE_LEN, SyncBody, SyncPage, SyncRow, encoded_len, pack};
 
 /// How many pages are sent before the receiver has to ask for more.
 const PAGE_WINDOW: usize = 16;
@@ -24,9 +21,9 @@ const PAGE_WINDOW: usize = 16;
 /// The limit of members in a page.
 const MAX_PAGE_ROWS: usize = MAX_BODY / MIN_UPDATE_LEN;
 
-/// The maximum length of a page without its buckets and rows: its kind, `above`, `up_to`, two flags and the number of rows, with
+/// The maximum length of a page without its buckets and rows: its kind, `above`, `up_to` and two flags, with
 /// a little to spare.
-const PAGE_HEADER_LEN: usize = 1 + 17 + 16 + 3 + 2 + 3;
+const PAGE_HEADER_LEN: usize = 1 + 17 + 16 + 2 + 3;
 
 /// What a member asks for.
 #[derive(Clone, Copy, Debug)]
@@ -62,7 +59,7 @@ impl AntiEntropy {
         cx: &mut Context<'_>,
     ) {
         let PageRequest { to, addr, buckets, longest } = request;
-        let longest = usize::from(longest).clamp(MIN_PAGE_LEN, cx.local.mtu);
+        let longest = usize::from(longest).clamp(MIN_DATAGRAM, cx.local.mtu);
         // Before any work is done for it.
         if !self.pages.allow(addr, cx.now) {
             cx.counters.sync_limited += 1;
@@ -73,7 +70,8 @@ impl AntiEntropy {
         }
         for n in 1..=PAGE_WINDOW {
             let mut rows = rows(buckets, above, NameHash::MAX, MAX_PAGE_ROWS + 1, cx, |_| true);
-            let fit = how_many_fit(&rows, &buckets, longest, cx);
+            let fit =
+                pack(&rows, room_for_rows(&buckets, longest, cx)).next().map_or(0, <[_]>::len);
             let is_last = fit == rows.len();
             rows.truncate(fit);
             let up_to = match rows.last() {
@@ -123,6 +121,7 @@ impl AntiEntropy {
         cx: &mut Context<'_>,
     ) {
         self.differed |= differed;
+        self.unanswered_since = None;
         cx.act(Action::Mtu(MtuSignal::PageReceived));
         if page.complete {
             self.check_order(page, from, cx);
@@ -168,7 +167,8 @@ fn contested(page: &SyncPage, cx: &mut Context<'_>) -> Vec<SyncRow> {
         }
         cx.act(Action::CheckReturn(entry.id()));
         if entry.endpoints().are_usable() {
-            downs.push(SyncRow { update: cx.members.update_about(entry), version: 0, len: 0 });
+            let update = cx.members.update_about(entry);
+            downs.push(SyncRow { update, progress: Progress::default() });
         }
     }
     downs
@@ -176,16 +176,9 @@ fn contested(page: &SyncPage, cx: &mut Context<'_>) -> Vec<SyncRow> {
 
 /// Sends rows in pages that are not complete, at most [`PAGE_WINDOW`] of them. Together they count as one page towards the limits.
 fn send_rows(to: Id, rows: &[SyncRow], cx: &mut Context<'_>) {
-    let mut left = rows;
-    for _ in 0..PAGE_WINDOW {
-        let (on_page, rest) =
-            left.split_at(how_many_fit(left, &BucketSet::default(), cx.local.mtu, cx));
-        if on_page.is_empty() {
-            return;
-        }
-        let page = SyncPage { rows: on_page.to_vec(), ..SyncPage::default() };
-        send_page(to, page, cx);
-        left = rest;
+    let room = room_for_rows(&BucketSet::default(), cx.local.mtu, cx);
+    for on_page in pack(rows, room).take(PAGE_WINDOW) {
+        send_page(to, SyncPage { rows: on_page.to_vec(), ..SyncPage::default() }, cx);
     }
 }
 
@@ -194,19 +187,9 @@ fn send_page(to: Id, page: SyncPage, cx: &mut Context<'_>) {
     cx.send_to(to, Body::Sync(SyncBody::Page(page)));
 }
 
-/// Returns how many rows fit a datagram of this length. It is at least one: names can be long.
-fn how_many_fit(rows: &[SyncRow], buckets: &BucketSet, longest: usize, cx: &Context<'_>) -> usize {
-    let mut room = cx.local.room_in(longest) - PAGE_HEADER_LEN - encoded_len(buckets);
-    let mut count = 0;
-    for row in rows {
-        let len = encoded_len(row);
-        if len > room && count > 0 {
-            break;
-        }
-        room = room.saturating_sub(len);
-        count += 1;
-    }
-    count
+/// Returns the room for the rows of a page in a datagram of this length.
+fn room_for_rows(buckets: &BucketSet, longest: usize, cx: &Context<'_>) -> usize {
+    cx.local.room_in(longest) - PAGE_HEADER_LEN - encoded_len(buckets)
 }
 
 /// Returns up to `most` members of these buckets in a range of name hashes, this node included, by name hash.
@@ -223,7 +206,7 @@ fn rows(
         if rows.len() == most {
             break;
         }
-        if let Some(row) = row_to_spread(entry)
+        if let Some(row) = row_to_spread(entry, cx)
             && is_wanted(&row)
         {
             rows.push(row);
@@ -254,10 +237,10 @@ fn own_row(
         return None;
     }
     let update = cx.local.update();
-    Some(SyncRow { update, version: cx.local.record_version, len: cx.local.record_len })
+    Some(SyncRow { update, progress: cx.local.progress })
 }
 
-/// Returns the members in the range of a page that its writer lacks, or has older records of.
+/// Returns the members in the range of a page that its writer lacks, or of which it knows less.
 fn lacking(page: &SyncPage, cx: &Context<'_>) -> Vec<SyncRow> {
     let mut theirs = BTreeMap::new();
     for row in &page.rows {
@@ -277,30 +260,24 @@ fn is_newer(ours: &SyncRow, theirs: &SyncRow) -> bool {
         return ours.update.session > theirs.update.session;
     }
     let has_left = !ours.update.status().is_up() && theirs.update.status().is_up();
-    has_left || ours.version > theirs.version
+    let has_newer_record = ours.progress.version > theirs.progress.version;
+    has_left || has_newer_record || ours.progress.checkpoint > theirs.progress.checkpoint
 }
 
 /// Returns a member as pages tell it: alive or left. Suspicions are not for pages to spread. Nor is a Down, which
 /// may be the view of one side of a partition.
-fn row_to_spread(entry: &Entry) -> Option<SyncRow> {
-    match entry.state() {
-        MemberState::Down => None,
-        MemberState::Left => row(entry, entry.status),
-        MemberState::Alive | MemberState::Suspect => {
-            row(entry, Status::new(MemberState::Alive, entry.status.incarnation))
-        }
-    }
-}
-
-fn row(entry: &Entry, status: Status) -> Option<SyncRow> {
+fn row_to_spread(entry: &Entry, cx: &Context<'_>) -> Option<SyncRow> {
     if !entry.endpoints().are_usable() {
         return None;
     }
-    let update = entry.update_with(status);
-    match &entry.record {
-        Some(known) if status.is_up() => {
-            Some(SyncRow { update, version: known.stamp.version, len: known.len() })
+    match entry.state() {
+        MemberState::Down => None,
+        MemberState::Left => {
+            Some(SyncRow { update: cx.members.update_about(entry), progress: Progress::default() })
         }
-        _ => Some(SyncRow { update, version: 0, len: 0 }),
+        MemberState::Alive | MemberState::Suspect => {
+            let alive = Status::new(MemberState::Alive, entry.status.incarnation);
+            Some(SyncRow { update: entry.update_with(alive), progress: cx.members.progress(entry) })
+        }
     }
 }

@@ -1,24 +1,33 @@
-//! Broadcast: an update that a member came up, moved, failed or left goes to the neighbours at once.
+//! Broadcast: what is new to this node goes to its neighbours, so that all members have it within a few steps.
 //!
-//! So all members know within a few steps, and anti-entropy finds what was lost. Suspicions and refutations travel with foca.
+//! Updates (a member came up, moved, failed or left) have priority. Records, messages and checkpoints get what remains of
+//! the send budget. Anti-entropy finds what was lost or dropped. Suspicions and refutations travel with foca.
 
 mod pending;
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::Instant;
 use crate::context::{Context, Timer};
+use crate::limit::{Rate, TokenBucket};
 use crate::membership::{Entry, StatusChange};
 use crate::types::Id;
-use crate::wire::{Body, write_updates};
+use crate::wire::{Body, Item, pack, write_updates};
+use crate::{Instant, Usage};
 use pending::PendingUpdates;
 
-/// The limit of datagrams that each neighbour gets at once. They have room for about 300 updates.
-const MAX_BROADCAST_DATAGRAMS: usize = 16;
+/// The datagrams that each neighbour gets. A burst has room for about 300 updates.
+const SEND_BUDGET: Rate = Rate { per_second: 400, burst: 16 };
+
+/// The pause after items were forwarded, in which the next ones gather.
+const ITEM_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The limit of items that wait.
+const MAX_PENDING_ITEMS: usize = 2_048;
 
 /// The pause after updates were forwarded, before others are. When hundreds of nodes start together, each datagram carries the
-/// updates of several, so that a newcomer costs the others less.
+/// updates of several, so that a newcomer costs the others less. With the send budget alone, a restart of a large cluster
+/// takes three times the bytes.
 const MIN_FORWARD_INTERVAL: Duration = Duration::from_millis(5);
 const MAX_FORWARD_INTERVAL: Duration = Duration::from_millis(1_280);
 
@@ -45,6 +54,10 @@ pub(crate) struct Broadcast {
     pending: PendingUpdates,
     /// Whether the neighbours have yet to get the present incarnation and endpoints of this node.
     has_own_update: bool,
+    items: Vec<Item>,
+    /// When items were last forwarded.
+    items_sent: Instant,
+    budget: TokenBucket,
 }
 
 impl Broadcast {
@@ -55,7 +68,14 @@ impl Broadcast {
             newcomers: VecDeque::new(),
             pending: PendingUpdates::default(),
             has_own_update: false,
+            items: Vec::new(),
+            items_sent: now,
+            budget: TokenBucket::new(SEND_BUDGET, now),
         }
+    }
+
+    pub(crate) const fn usage(&self) -> Usage {
+        Usage::new("items_to_broadcast", self.items.len(), MAX_PENDING_ITEMS)
     }
 
     /// This node has met a possible newcomer in a handshake. Others forward to it only when they have heard of it. Until then this
@@ -73,22 +93,16 @@ impl Broadcast {
             return;
         }
         let Some(member) = cx.members.exactly(&change.id) else { return };
-        self.pending.add(member);
-        let pause = if !change.status.is_up() {
-            self.pause.min(MAX_DEPARTURE_DELAY)
-        } else if change.is_join_or_leave && cx.members.churn.slows_down(cx.now) {
-            // Many joins fill one datagram.
-            MAX_FORWARD_INTERVAL
-        } else {
-            self.pause
-        };
+        self.pending.add(member, cx.members);
+        let pause =
+            if change.status.is_up() { self.pause } else { self.pause.min(MAX_DEPARTURE_DELAY) };
         self.forward_after(pause, cx);
     }
 
     /// Broadcasts the present status and endpoints of a member.
     pub(crate) fn spread_member(&mut self, member: &Id, cx: &mut Context<'_>) {
         let Some(member) = cx.members.exactly(member) else { return };
-        self.pending.add(member);
+        self.pending.add(member, cx.members);
         self.forward_after(self.pause, cx);
     }
 
@@ -98,12 +112,22 @@ impl Broadcast {
         self.forward_after(self.pause, cx);
     }
 
+    /// Broadcasts fragments or a checkpoint.
+    pub(crate) fn spread_items(&mut self, items: Vec<Item>, cx: &mut Context<'_>) {
+        if self.items.len() + items.len() > MAX_PENDING_ITEMS {
+            cx.counters.broadcasts_dropped += items.len() as u64;
+            return;
+        }
+        self.items.extend(items);
+        cx.timers.set_earlier(Timer::ForwardItems, cx.now.max(self.items_sent + ITEM_INTERVAL));
+    }
+
     /// Forwards the pending updates when this pause has passed since the last ones.
     fn forward_after(&self, pause: Duration, cx: &mut Context<'_>) {
         cx.timers.set_earlier(Timer::Forward, cx.now.max(self.last + pause));
     }
 
-    /// Sends each neighbour the pending updates, in up to [`MAX_BROADCAST_DATAGRAMS`]. Anti-entropy finds the rest.
+    /// Sends each neighbour the pending updates, in up to one burst of datagrams. Anti-entropy finds the rest.
     pub(crate) fn forward(&mut self, cx: &mut Context<'_>) {
         if self.pending.is_empty() && !self.has_own_update {
             return;
@@ -113,17 +137,32 @@ impl Broadcast {
         if std::mem::take(&mut self.has_own_update) && cx.local.endpoints.are_usable() {
             updates.insert(0, cx.local.update());
         }
-        let mut rest = updates.as_slice();
-        for _ in 0..MAX_BROADCAST_DATAGRAMS {
-            if rest.is_empty() {
-                return;
-            }
-            let (bytes, count) = write_updates(rest, cx.local.room());
+        for list in pack(&updates, cx.local.room()).take(SEND_BUDGET.burst as usize) {
+            // Updates use up the budget, and do not wait for it.
+            self.budget.allow(cx.now);
+            let bytes = write_updates(list);
             for to in &receivers {
                 cx.send_to(*to, Body::Updates(bytes.clone().into()));
             }
-            rest = &rest[count..];
         }
+    }
+
+    /// Sends each neighbour as many of the pending items as the budget allows.
+    pub(crate) fn forward_items(&mut self, cx: &mut Context<'_>) {
+        let receivers = cx.members.neighbours(cx.local.hash);
+        let mut sent = 0;
+        for list in pack(&self.items, cx.local.room()) {
+            if !self.budget.allow(cx.now) {
+                cx.timers.set(Timer::ForwardItems, cx.now + ITEM_INTERVAL);
+                break;
+            }
+            for to in &receivers {
+                cx.send_to(*to, Body::Transfer(list.to_vec()));
+            }
+            sent += list.len();
+        }
+        self.items = self.items.split_off(sent);
+        self.items_sent = cx.now;
     }
 
     /// Returns the members to which updates are forwarded now. While more updates come, the pauses get longer.

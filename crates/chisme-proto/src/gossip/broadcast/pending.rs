@@ -25,9 +25,9 @@ impl PendingUpdates {
     }
 
     /// Notes that the status of a member has changed.
-    pub(super) fn add(&mut self, member: &Entry) {
+    pub(super) fn add(&mut self, member: &Entry, members: &Members) {
         if member.state() == MemberState::Left && self.leaves.len() < MAX_LEAVES {
-            self.leaves.push(member.update_with(member.status));
+            self.leaves.push(members.update_about(member));
         } else {
             self.changed.insert(member.id().index);
         }

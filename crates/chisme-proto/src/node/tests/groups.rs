@@ -7,7 +7,6 @@ use super::boundary_checks::foca_packet;
 use super::harness::{World, addr, node_with, session};
 use crate::detector::swim::Contents;
 use crate::types::Status;
-use crate::wire::envelope::MAX_BODY;
 use crate::wire::tests::golden::name;
 use crate::wire::{Body, Kind, Update, write_updates};
 use crate::{Command, Endpoints, Identity, MemberState, SwimMessage};
@@ -40,7 +39,7 @@ fn assume(world: &mut World, numbers: Range<u16>) {
 fn leave(world: &mut World, numbers: Range<u16>) {
     for Identity { name, session, endpoints } in numbers.map(assumed) {
         let update = Update::new(name, session, endpoints, Status::new(MemberState::Left, 0));
-        let (body, _) = write_updates(&[update], MAX_BODY);
+        let body = write_updates(&[update]);
         world.forge(OUTSIDER, 1, &Body::Updates(body.into()));
     }
 }

@@ -222,7 +222,7 @@ impl World {
     pub(super) fn report(&mut self, (by, to): (u8, u8), about: u8, status: Status) {
         let name = format!("n{about}@host").parse().expect("valid");
         let update = Update::new(name, session(about), Endpoints::one(addr(about)), status);
-        let (body, _) = write_updates(&[update], envelope::MAX_BODY);
+        let body = write_updates(&[update]);
         self.forge(by, to, &Body::Updates(body.into()));
     }
 

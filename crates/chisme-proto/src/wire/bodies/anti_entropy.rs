@@ -2,8 +2,8 @@
 
 use bincode::{BorrowDecode, Encode};
 
-use crate::MAX_RECORD_BYTES;
-use crate::types::{BucketSet, NameHash, ShortDigests};
+use super::transfer::MAX_NUMBER;
+use crate::types::{BucketSet, NameHash, Progress, ShortDigests};
 use crate::wire::Update;
 
 /// The content of a datagram of kind Sync.
@@ -37,20 +37,25 @@ pub(crate) struct SyncPage {
     pub(crate) rows: Vec<SyncRow>,
 }
 
-/// A member, and the version and length of its record. Both are 0 if the sender has no record of it.
+/// A member, and what it has published as far as the sender knows.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) struct SyncRow {
     pub(crate) update: Update,
-    pub(crate) version: u64,
-    pub(crate) len: u16,
+    pub(crate) progress: Progress,
+}
+
+impl SyncRow {
+    fn is_valid(&self) -> bool {
+        let Progress { version, checkpoint } = self.progress;
+        self.update.is_valid() && version.max(checkpoint) < MAX_NUMBER
+    }
 }
 
 impl SyncBody {
     /// Returns whether every row is one that a member can have.
     pub(super) fn is_valid(&self) -> bool {
         let Self::Page(page) = self else { return true };
-        let mut rows = page.rows.iter();
-        rows.all(|row| row.update.is_valid() && usize::from(row.len) <= MAX_RECORD_BYTES)
+        page.rows.iter().all(SyncRow::is_valid)
     }
 }

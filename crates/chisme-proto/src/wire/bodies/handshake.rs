@@ -92,11 +92,9 @@ impl RefusalBody {
 pub(crate) enum Notice {
     /// A newer session of your name was here and is gone: go above it.
     Superseded { session: Session },
-    /// A newer session of your name is held up, at one of these addresses: if it answers you, stop; else go
+    /// A newer session of your name is held up, at one of these addresses: if it answers you, give way; else go
     /// above it.
     Conflict { session: Session, holder: Endpoints },
-    /// Another process wanted your name, and was refused or has to stop.
+    /// Another process wanted your name, and was refused or has to give way.
     Claimed { claimant: SocketAddr },
-    /// A process at this address claims the name of the sender. If it claims yours, too, it holds neither.
-    Rival { addr: SocketAddr },
 }

@@ -8,17 +8,15 @@ use anti_entropy::SyncBody;
 use echo::{Echo, EchoReply, Introduction};
 use handshake::{Hello, HelloAck, Notice, Proof, RefusalBody, Welcome};
 use keys::KeysBody;
-use message::MessageBody;
 use probe::{DetectorMessage, Probe, ProbeAck, Relay};
-use record::RecordBody;
+use transfer::{Item, MAX_NUMBER};
 
 pub(super) mod anti_entropy;
 pub(super) mod echo;
 pub(super) mod handshake;
 pub(super) mod keys;
-pub(super) mod message;
 pub(super) mod probe;
-pub(super) mod record;
+pub(super) mod transfer;
 pub(super) mod update;
 
 numbered! {
@@ -54,8 +52,8 @@ numbered! {
         Lifeline = 13 "lifeline",
         /// Changes the keys of a member, or reports them. It is always encrypted.
         Keys = 14 "keys",
-        /// Spreads messages to all members, and finds those that are missing.
-        Message = 15 "message",
+        /// Carries records and messages, and requests for them.
+        Transfer = 15 "transfer",
         /// Probes a member for the verifier.
         Probe = 16 "probe",
         /// In answer to a Probe.
@@ -66,8 +64,6 @@ numbered! {
         Updates = 19 "updates",
         /// Compares views.
         Sync = 0x40 "sync",
-        /// About what members say of themselves.
-        Record = 0x60 "record",
     }
 }
 
@@ -95,14 +91,14 @@ pub(crate) enum Body<'a> {
     Updates(Cow<'a, [u8]>),
     Echo(Echo),
     EchoReply(EchoReply),
-    Leaving,
+    /// With the number of the sender's last message, or 0.
+    Leaving(u64),
     LeavingAck,
     Introduce(Introduction),
     Notice(Notice),
     Lifeline,
     Keys(KeysBody),
-    Message(MessageBody),
-    Record(RecordBody),
+    Transfer(Vec<Item>),
     Sync(SyncBody),
 }
 
@@ -131,14 +127,13 @@ impl<'a> Body<'a> {
             Self::Updates(_) => Kind::Updates,
             Self::Echo(_) => Kind::Echo,
             Self::EchoReply(_) => Kind::EchoReply,
-            Self::Leaving => Kind::Leaving,
+            Self::Leaving(_) => Kind::Leaving,
             Self::LeavingAck => Kind::LeavingAck,
             Self::Introduce(_) => Kind::Introduce,
             Self::Notice(_) => Kind::Notice,
             Self::Lifeline => Kind::Lifeline,
             Self::Keys(_) => Kind::Keys,
-            Self::Message(_) => Kind::Message,
-            Self::Record(_) => Kind::Record,
+            Self::Transfer(_) => Kind::Transfer,
             Self::Sync(_) => Kind::Sync,
         }
     }
@@ -156,12 +151,12 @@ impl<'a> Body<'a> {
             Self::Relay(relay) => encode(relay, out),
             Self::Echo(echo) => encode(echo, out),
             Self::EchoReply(reply) => encode(reply, out),
-            Self::Leaving | Self::LeavingAck | Self::Lifeline => {}
+            Self::Leaving(last_number) => encode(last_number, out),
+            Self::LeavingAck | Self::Lifeline => {}
             Self::Introduce(introduction) => encode(introduction, out),
             Self::Notice(notice) => encode(notice, out),
             Self::Keys(body) => encode(body, out),
-            Self::Message(body) => encode(body, out),
-            Self::Record(body) => encode(body, out),
+            Self::Transfer(items) => encode(items, out),
             Self::Sync(body) => encode(body, out),
         }
     }
@@ -180,21 +175,20 @@ impl<'a> Body<'a> {
             Kind::Updates => Self::Updates(payload.into()),
             Kind::Echo => Self::Echo(decode_all(payload)?),
             Kind::EchoReply => Self::EchoReply(decode_all(payload)?),
-            Kind::Leaving if payload.is_empty() => Self::Leaving,
+            Kind::Leaving => Self::Leaving(decode_all(payload)?),
             Kind::LeavingAck if payload.is_empty() => Self::LeavingAck,
             Kind::Lifeline if payload.is_empty() => Self::Lifeline,
-            Kind::Leaving | Kind::LeavingAck | Kind::Lifeline => return Err(Malformed),
+            Kind::LeavingAck | Kind::Lifeline => return Err(Malformed),
             Kind::Introduce => Self::Introduce(decode_all(payload)?),
             Kind::Notice => Self::Notice(decode_all(payload)?),
             Kind::Keys => Self::Keys(decode_all(payload)?),
-            Kind::Message => Self::Message(decode_all(payload)?),
-            Kind::Record => Self::Record(decode_all(payload)?),
+            Kind::Transfer => Self::Transfer(decode_all(payload)?),
             Kind::Sync => Self::Sync(decode_all(payload)?),
         };
         let is_valid = match &body {
             Self::Relay(relay) => relay.is_valid(),
-            Self::Message(body) => body.is_valid(),
-            Self::Record(body) => body.is_valid(),
+            Self::Leaving(last_number) => *last_number < MAX_NUMBER,
+            Self::Transfer(items) => items.iter().all(Item::is_valid),
             Self::Sync(body) => body.is_valid(),
             _ => true,
         };

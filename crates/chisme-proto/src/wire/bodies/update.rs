@@ -5,15 +5,13 @@ use std::time::Duration;
 use bincode::{BorrowDecode, Encode};
 use bytes::Buf;
 
+use super::transfer::MAX_NUMBER;
 use crate::types::{Incarnation, NameHash, Status};
 use crate::wire::{Malformed, decode_prefix, encode};
 use crate::{DownCause, DownReason, Endpoints, MemberState, NodeName, Session};
 
 /// The bytes of the shortest update: `a@b` at an IPv4 address, with varints of one byte.
 pub(crate) const MIN_UPDATE_LEN: usize = 21;
-
-/// The bytes of the count before the updates.
-const COUNT_LEN: usize = 2;
 
 /// One update about one member.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
@@ -34,7 +32,8 @@ pub(crate) enum UpdateState {
     /// Without `reported_by`, the sender of the update has detected the failure.
     Down(Box<DownCause>),
     Forgotten,
-    Left,
+    /// With the number of the member's last message, or 0.
+    Left(u64),
 }
 
 impl Update {
@@ -52,7 +51,7 @@ impl Update {
             MemberState::Down => {
                 UpdateState::Down(Box::new(DownCause::new(DownReason::NoResponse, Duration::ZERO)))
             }
-            MemberState::Left => UpdateState::Left,
+            MemberState::Left => UpdateState::Left(0),
         };
         Self { name, endpoints, session, incarnation: status.incarnation, state }
     }
@@ -65,13 +64,29 @@ impl Update {
         self
     }
 
+    /// Sets the number of the member's last message, if the update is a Left.
+    pub(crate) const fn with_last_number(mut self, number: u64) -> Self {
+        if let UpdateState::Left(known) = &mut self.state {
+            *known = number;
+        }
+        self
+    }
+
+    /// Returns the number of the last message of a member that has left.
+    pub(crate) const fn last_number(&self) -> Option<u64> {
+        match self.state {
+            UpdateState::Left(number) => Some(number),
+            _ => None,
+        }
+    }
+
     pub(crate) const fn status(&self) -> Status {
         match self.state {
             UpdateState::Alive => Status::new(MemberState::Alive, self.incarnation),
             UpdateState::Suspect => Status::new(MemberState::Suspect, self.incarnation),
             UpdateState::Down(_) => Status::new(MemberState::Down, self.incarnation),
             UpdateState::Forgotten => Status::forgotten(self.incarnation),
-            UpdateState::Left => Status::new(MemberState::Left, self.incarnation),
+            UpdateState::Left(_) => Status::new(MemberState::Left, self.incarnation),
         }
     }
 
@@ -86,9 +101,9 @@ impl Update {
         NameHash::of(&self.name)
     }
 
-    /// Returns whether a member can have these endpoints.
+    /// Returns whether a member can have these endpoints and this number.
     pub(crate) fn is_valid(&self) -> bool {
-        self.endpoints.are_usable()
+        self.endpoints.are_usable() && self.last_number().is_none_or(|number| number < MAX_NUMBER)
     }
 }
 
@@ -107,20 +122,12 @@ pub(crate) fn parse_updates(mut bytes: &[u8]) -> Result<Vec<Update>, Malformed> 
     if bytes.is_empty() { Ok(updates) } else { Err(Malformed) }
 }
 
-/// Writes the body of an Updates datagram with as many updates as fit `room` bytes, but at least one. Returns the body and
-/// the number of its updates.
-pub(crate) fn write_updates(updates: &[Update], room: usize) -> (Vec<u8>, usize) {
-    let mut bytes = vec![0; COUNT_LEN];
-    let mut count: u16 = 0;
+/// Writes the body of an Updates datagram.
+pub(crate) fn write_updates(updates: &[Update]) -> Vec<u8> {
+    let count = u16::try_from(updates.len()).expect("the updates fit a datagram");
+    let mut bytes = count.to_be_bytes().to_vec();
     for update in updates {
-        let before = bytes.len();
         encode(update, &mut bytes);
-        if bytes.len() > room && count > 0 {
-            bytes.truncate(before);
-            break;
-        }
-        count += 1;
     }
-    bytes[..COUNT_LEN].copy_from_slice(&count.to_be_bytes());
-    (bytes, count.into())
+    bytes
 }

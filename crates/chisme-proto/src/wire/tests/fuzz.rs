@@ -14,11 +14,10 @@ use crate::types::{NameHash, ProbeToken, ShortId, Status};
 use crate::wire::codec::Encode;
 use crate::wire::envelope::{HEADER_LEN, MAX_BODY};
 use crate::wire::{
-    Body, Challenge, DetectorMessage, EchoReply, Hello, HelloAck, Introduction, KeyOrder, KeysBody,
-    Kind, MAX_SWIM_PACKET, MIN_UPDATE_LEN, MessageBody, MessagePart, Nonce, Notice, Origin, Probe,
-    ProbeAck, Proof, RecordBody, RecordKey, RecordPart, RecordRequest, RecordRow, RefusalBody,
-    Relay, Sender, Stamp, StreamPage, StreamRow, Token, Update, Welcome, decode_all, encode,
-    pad_to, parse, parse_updates, write_updates,
+    Body, Challenge, Checkpoint, ContentId, DetectorMessage, EchoReply, Fragment, FragmentSet,
+    Hello, HelloAck, Introduction, Item, KeyOrder, KeysBody, Kind, MAX_SWIM_PACKET, MIN_UPDATE_LEN,
+    Nonce, Notice, Origin, Probe, ProbeAck, Proof, RefusalBody, Relay, Request, Sender, Token,
+    Update, Welcome, decode_all, encode, pad_to, parse, parse_updates, write_updates,
 };
 use crate::{
     DownCause, DownReason, Endpoints, KeyId, KeyReport, MemberState, NodeName, RequestId, Session,
@@ -89,27 +88,6 @@ pub(super) fn a_hash() -> impl Strategy<Value = NameHash> {
     uniform16(any::<u8>()).prop_map(NameHash::from_bytes)
 }
 
-fn a_row() -> impl Strategy<Value = RecordRow> {
-    (a_hash(), a_session(), any::<u64>(), 0..=16_384_u16).prop_map(
-        |(hash, session, version, len)| RecordRow {
-            key: RecordKey { hash, stamp: Stamp { session, version } },
-            len,
-        },
-    )
-}
-
-fn a_record_body() -> impl Strategy<Value = RecordBody> {
-    let part = (a_row(), vec(any::<u8>(), 0..60)).prop_map(|(row, bytes)| RecordPart {
-        row,
-        index: 0,
-        bytes: bytes.into(),
-    });
-    let ask =
-        (a_row(), any::<u32>()).prop_map(|(row, missing)| RecordRequest { key: row.key, missing });
-    (vec(a_row(), 0..4), vec(part, 0..3), vec(ask, 0..4))
-        .prop_map(|(offers, parts, requests)| RecordBody { offers, parts, requests })
-}
-
 /// The parts of all bodies.
 #[derive(Clone, Debug)]
 struct Parts {
@@ -124,7 +102,6 @@ struct Parts {
     session: Option<Session>,
     port: Option<u16>,
     packet: Vec<u8>,
-    record: RecordBody,
     updates: Vec<Update>,
 }
 
@@ -133,16 +110,10 @@ fn parts() -> impl Strategy<Value = Parts> {
         .prop_map(|(name, endpoints, incarnation)| Sender { name, endpoints, incarnation });
     let numbers = (any::<u64>(), uniform16(any::<u8>()), any::<(u8, u8)>(), any::<u32>());
     let addrs = (an_addr(), option::of(an_addr()));
-    let last = (vec(any::<u8>(), 0..600), a_record_body(), vec(an_update(SHORT_NAME), 0..4));
+    let last = (vec(any::<u8>(), 0..600), vec(an_update(SHORT_NAME), 0..4));
     let maybe = (option::of(a_name(ANY_NAME)), option::of(a_session()), option::of(any::<u16>()));
     (sender, numbers, addrs, maybe, last).prop_map(
-        |(
-            sender,
-            (nonce, challenge, (min, max), number),
-            addrs,
-            maybe,
-            (packet, record, updates),
-        )| Parts {
+        |(sender, (nonce, challenge, (min, max), number), addrs, maybe, (packet, updates))| Parts {
             sender,
             nonce: Nonce(nonce),
             challenge: Challenge(challenge),
@@ -154,7 +125,6 @@ fn parts() -> impl Strategy<Value = Parts> {
             session: maybe.1,
             port: maybe.2,
             packet,
-            record,
             updates,
         },
     )
@@ -187,10 +157,10 @@ impl Parts {
             Body::Proof(Proof { nonce, challenge, versions, to: addr }),
             Body::Welcome(Welcome { nonce }),
             Body::Refused(RefusalBody { nonce, challenge, code, versions, addr: maybe_addr }),
-            Body::Updates(write_updates(&self.updates, MAX_BODY).0.into()),
+            Body::Updates(write_updates(&self.updates).into()),
             Body::Echo(token.into()),
             Body::EchoReply(EchoReply { token }),
-            Body::Leaving,
+            Body::Leaving(number.into()),
             Body::LeavingAck,
             Body::Lifeline,
             Body::Keys(KeysBody::Change { request, order: KeyOrder::Report }),
@@ -202,13 +172,7 @@ impl Parts {
             Body::Notice(Notice::Superseded { session }),
             Body::Notice(Notice::Conflict { session, holder: Endpoints::one(addr) }),
             Body::Notice(Notice::Claimed { claimant: addr }),
-            Body::Notice(Notice::Rival { addr }),
-            Body::Record(self.record.clone()),
-            Body::Message(MessageBody::New(vec![self.a_message()])),
-            Body::Message(MessageBody::Ack(vec![nonce.0, 1])),
-            Body::Message(MessageBody::Compare { after: 7, age: Some(number) }),
-            Body::Message(MessageBody::RequestLatest),
-            Body::Message(MessageBody::Streams(self.a_page())),
+            Body::Transfer(self.items()),
         ];
         let id = ShortId::new(NameHash::of(&self.sender.name), session);
         for message in self.detector_messages() {
@@ -229,29 +193,19 @@ impl Parts {
         ]
     }
 
-    fn a_message(&self) -> MessagePart {
-        MessagePart {
-            origin: Origin { hash: NameHash::of(&self.sender.name), session: Session::from_u64(7) },
-            number: u64::from(self.number) + 1,
-            parts_before: 0,
-            parts_after: 0,
-            version: u64::from(self.number),
-            topic: "topic".to_owned(),
-            data: self.packet.clone().into(),
-        }
-    }
-
-    fn a_page(&self) -> StreamPage {
-        let last = u64::from(self.number) + 1;
-        let (name, session) = (self.sender.name.clone(), Session::from_u64(self.nonce.0));
-        let row = StreamRow { name, session, last, first: last + 1, needed_for: 60 };
-        StreamPage {
-            digest: self.nonce.0,
-            latest: 1,
-            after: self.port,
-            is_last: true,
-            rows: vec![row],
-        }
+    /// One item of each kind.
+    fn items(&self) -> Vec<Item> {
+        let name = self.sender.name.clone();
+        let origin = Origin { hash: NameHash::of(&name), session: Session::from_u64(self.nonce.0) };
+        let number = u64::from(self.number) + 1;
+        let record = ContentId::record(origin, number);
+        let mut items = Item::broadcast_of(ContentId::message(origin, number), &self.packet);
+        items.truncate(1);
+        items.extend(Fragment::all(record, &self.packet).skip(2).map(Item::Requested));
+        items.push(Item::Request(Request { id: record, received: FragmentSet(self.nonce.0) }));
+        items.push(Item::Ack(number));
+        items.push(Item::Checkpoint(Checkpoint { name, session: origin.session, number }));
+        items
     }
 }
 
@@ -345,7 +299,10 @@ proptest! {
                 MemberState::Down => 3,
                 MemberState::Left => 4,
             };
-            same_in_wincode(varint, &update, &(front, state));
+            match update.last_number() {
+                Some(number) => same_in_wincode(varint, &update, &(front, state, number)),
+                None => same_in_wincode(varint, &update, &(front, state)),
+            }
         }
 
         let token = parts.number.to_be_bytes();
@@ -385,7 +342,7 @@ proptest! {
     #[test]
     fn padding_has_requested_length_and_is_skipped(parts in parts(), total in 448_usize..1_232) {
         let mut datagram = crate::wire::envelope::start();
-        Body::Leaving.append_to(&parts.sender, &mut datagram);
+        Body::Leaving(0).append_to(&parts.sender, &mut datagram);
         pad_to(total, &mut datagram);
         assert_eq!(datagram.len(), total - 16);
         let parsed = parse(Kind::Leaving, &datagram[HEADER_LEN..]).expect("we wrote it");

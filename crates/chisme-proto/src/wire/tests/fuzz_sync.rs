@@ -7,12 +7,16 @@ use proptest::sample::Index;
 
 use super::fuzz::{SHORT_NAME, a_hash, an_update};
 use super::golden::sender;
-use crate::types::{BucketBits, BucketSet, Digests};
+use crate::types::{BucketBits, BucketSet, Digests, Progress};
 use crate::wire::{Body, Kind, SyncBody, SyncPage, SyncRow, parse};
 
 fn a_row() -> impl Strategy<Value = SyncRow> {
-    (an_update(SHORT_NAME), any::<u64>(), 0..=16_384_u16)
-        .prop_map(|(update, version, len)| SyncRow { update, version, len })
+    (an_update(SHORT_NAME), 0..1_u64 << 62, 0..1_u64 << 62).prop_map(
+        |(update, version, checkpoint)| SyncRow {
+            update,
+            progress: Progress { version, checkpoint },
+        },
+    )
 }
 
 fn some_buckets() -> impl Strategy<Value = BucketSet> {

@@ -7,17 +7,20 @@ use super::fuzz::{ANY_NAME, SHORT_NAME, an_update, mutation, parse_as_each_kind}
 use super::golden::{addr, name};
 use crate::types::Status;
 use crate::wire::envelope::MAX_BODY;
-use crate::wire::{MIN_UPDATE_LEN, Update, encoded_len, parse_updates, write_updates};
+use crate::wire::{MIN_UPDATE_LEN, Update, encoded_len, pack, parse_updates, write_updates};
 use crate::{Endpoints, MemberState, Session};
 
 proptest! {
     #[test]
     fn updates_that_fit_read_back(updates in vec(an_update(ANY_NAME), 1..8), room in 0..MAX_BODY) {
-        let (bytes, count) = write_updates(&updates, room);
+        let first = pack(&updates, room).next().expect("there are updates");
+        let bytes = write_updates(first);
+        let count = first.len();
         assert_eq!(parse_updates(&bytes).expect("we wrote it"), updates[..count]);
         assert!(count == 1 || (count > 1 && bytes.len() <= room));
         if let Some(next) = updates.get(count) {
-            assert!(bytes.len() + encoded_len(next) > room, "another update fits");
+            // The packer allows for a count of three bytes.
+            assert!(bytes.len() + 1 + encoded_len(next) > room, "another update fits");
         }
     }
 
@@ -26,7 +29,7 @@ proptest! {
         updates in vec(an_update(SHORT_NAME), 0..5),
         mutations in vec(mutation(), 0..6),
     ) {
-        let (mut bytes, _) = write_updates(&updates, MAX_BODY);
+        let mut bytes = write_updates(&updates);
         mutations.into_iter().for_each(|mutation| mutation.apply(&mut bytes));
         parse_as_each_kind(&bytes);
     }
@@ -40,7 +43,7 @@ fn shortest(state: MemberState) -> Update {
 #[test]
 fn body_length_must_match_its_updates() {
     let updates = vec![shortest(MemberState::Alive); 2];
-    let (mut bytes, _) = write_updates(&updates, MAX_BODY);
+    let mut bytes = write_updates(&updates);
     assert_eq!(bytes.len(), 2 + 2 * MIN_UPDATE_LEN);
     assert!(parse_updates(&bytes[..2 + MIN_UPDATE_LEN]).is_err(), "one is missing");
     assert_eq!(parse_updates(&bytes), Ok(updates));
@@ -55,12 +58,12 @@ fn invalid_update_is_malformed() {
     for (state, offset, unknown) in
         [(MemberState::Left, STATE, 5), (MemberState::Down, STATE + 1, 4)]
     {
-        let (mut bytes, _) = write_updates(&[shortest(state)], MAX_BODY);
+        let mut bytes = write_updates(&[shortest(state)]);
         bytes[offset] = unknown - 1;
         assert!(parse_updates(&bytes).is_ok(), "{state}");
         bytes[offset] = unknown;
         assert!(parse_updates(&bytes).is_err(), "{state}");
     }
     let nowhere = Update { endpoints: Endpoints::default(), ..shortest(MemberState::Alive) };
-    assert!(parse_updates(&write_updates(&[nowhere], MAX_BODY).0).is_err());
+    assert!(parse_updates(&write_updates(&[nowhere])).is_err());
 }

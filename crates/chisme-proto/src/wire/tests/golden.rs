@@ -187,7 +187,7 @@ fn echo_and_its_reply() {
 
 #[test]
 fn leaving_and_its_acknowledgement() {
-    check_body("leaving", &sender(), &Body::Leaving);
+    check_body("leaving", &sender(), &Body::Leaving(300));
     check_body("leaving ack", &sender(), &Body::LeavingAck);
     check_body("lifeline", &sender(), &Body::Lifeline);
 }
@@ -207,7 +207,6 @@ fn notices() {
     let holder = Endpoints::one(holder);
     check_body("notice: conflict", &sender(), &Body::Notice(Notice::Conflict { session, holder }));
     check_body("notice: claimed", &sender(), &Body::Notice(Notice::Claimed { claimant }));
-    check_body("notice: rival", &sender(), &Body::Notice(Notice::Rival { addr: claimant }));
 }
 
 #[test]
@@ -246,7 +245,7 @@ fn encryption_is_stable() {
         sequence: Sequence(0x0a0b),
     };
     let mut datagram = envelope::start();
-    Body::Leaving.append_to(&sender(), &mut datagram);
+    Body::Leaving(0).append_to(&sender(), &mut datagram);
     envelope::seal(ring().primary(), Some(Salt([7; 8])), &header, &mut datagram);
     check(FIXTURE, "encrypted leaving", &hex(&datagram));
 }
@@ -254,10 +253,10 @@ fn encryption_is_stable() {
 #[test]
 fn unknown_section_is_skipped() {
     let mut datagram = envelope::start();
-    Body::Leaving.append_to(&sender(), &mut datagram);
+    Body::Leaving(0).append_to(&sender(), &mut datagram);
     datagram.extend_from_slice(&[200, 0, 2, 0xff, 0xff]);
     let parsed = parse(Kind::Leaving, &datagram[30..]).expect("well formed");
-    assert_eq!((parsed.body, parsed.unknown_sections), (Body::Leaving, 1));
+    assert_eq!((parsed.body, parsed.unknown_sections), (Body::Leaving(0), 1));
 }
 
 #[test]

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use super::golden::{addr, check, check_body_in, hex, name, sender};
 use crate::types::{NameHash, ProbeToken, ShortId, Status};
-use crate::wire::envelope::MAX_BODY;
 use crate::wire::{
     Body, DetectorMessage, Probe, ProbeAck, Relay, Update, parse_updates, write_updates,
 };
@@ -37,7 +36,7 @@ fn update(text: &str, status: Status) -> Update {
 }
 
 fn check_updates(name: &str, updates: &[Update]) {
-    let (bytes, _) = write_updates(updates, MAX_BODY);
+    let bytes = write_updates(updates);
     assert_eq!(parse_updates(&bytes).expect("well formed"), updates);
     check_body(name, &Body::Updates(bytes.into()));
 }

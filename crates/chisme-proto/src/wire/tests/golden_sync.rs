@@ -1,7 +1,7 @@
 //! Golden vectors of Sync bodies, in `golden_sync.txt`.
 
 use super::golden::{addr, check, check_body_in, hex, sender};
-use crate::types::{BucketBits, BucketSet, Digests, NameHash, Status};
+use crate::types::{BucketBits, BucketSet, Digests, NameHash, Progress, Status};
 use crate::wire::envelope::HEADER_LEN;
 use crate::wire::{
     Body, Kind, SyncBody, SyncPage, SyncRow, Update, attach_digest, attach_revoked, parse,
@@ -21,7 +21,7 @@ fn row(name: &str, incarnation: u16, state: MemberState) -> SyncRow {
         Endpoints::one(addr("10.0.0.2:4747")),
         Status::new(state, incarnation),
     );
-    SyncRow { update, version: 0, len: 0 }
+    SyncRow { update, progress: Progress::default() }
 }
 
 #[test]
@@ -70,7 +70,11 @@ fn first_and_last() -> BucketSet {
 fn one_member() -> Digests {
     let mut digests = Digests::default();
     let hash = NameHash::of(&NodeName::parse("n2@host").expect("valid"));
-    digests.add(hash, Session::from_u64(0x5152_5354_5556_5758), 4);
+    digests.add(
+        hash,
+        Session::from_u64(0x5152_5354_5556_5758),
+        Progress { version: 4, checkpoint: 300 },
+    );
     digests
 }
 
@@ -83,7 +87,10 @@ fn page() {
         complete: true,
         waits_for_request: false,
         rows: (vec![
-            SyncRow { version: 4, len: 300, ..row("n2@host", 3, MemberState::Alive) },
+            SyncRow {
+                progress: Progress { version: 4, checkpoint: 300 },
+                ..row("n2@host", 3, MemberState::Alive)
+            },
             row("n3@host", 4, MemberState::Left),
         ]),
     };
@@ -100,15 +107,18 @@ fn member_digest() {
 fn page_with_invalid_row_is_malformed() {
     let mut nowhere = row("n2@host", 0, MemberState::Alive);
     nowhere.update.endpoints = Endpoints::default();
-    let too_long = SyncRow { len: 16_385, ..row("n2@host", 0, MemberState::Alive) };
-    for bad in [nowhere, too_long] {
+    let too_high = SyncRow {
+        progress: Progress { version: 1, checkpoint: 1 << 62 },
+        ..row("n2@host", 0, MemberState::Alive)
+    };
+    for bad in [nowhere, too_high] {
         assert!(parse(Kind::Sync, &page_with(bad)).is_err());
     }
 
     let mut datagram = page_with(row("n2@host", 0, MemberState::Left));
     assert!(parse(Kind::Sync, &datagram).is_ok());
-    // The version and the length of the record follow the state.
-    let state = datagram.len() - 3;
+    // The last number, the version and the checkpoint follow the state.
+    let state = datagram.len() - 4;
     assert_eq!(datagram[state], 4);
     datagram[state] = 5;
     assert!(parse(Kind::Sync, &datagram).is_err(), "Left is the last state");

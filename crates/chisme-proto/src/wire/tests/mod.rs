@@ -5,6 +5,6 @@ mod fuzz_sync;
 mod fuzz_updates;
 pub(crate) mod golden;
 mod golden_detector;
-mod golden_messages;
-mod golden_records;
 mod golden_sync;
+mod golden_transfer;
+mod records;

@@ -205,22 +205,6 @@ impl Network {
         self.rules.iter().any(|rule| rule.link.clog && rule.is_about(from, to, now))
     }
 
-    /// Returns the shortest time that anything can take from one machine to another.
-    pub(crate) fn lowest_latency(&self) -> Duration {
-        let mut lowest = self.latency_min;
-        for rule in &self.rules {
-            let of_rule = match rule.link.latency {
-                None => continue,
-                Some(Latency::Constant(time)) => time,
-                Some(Latency::Uniform { min, .. }) => min,
-                Some(Latency::Exponential { least, .. }) => least,
-                Some(Latency::Bimodal { usual, rare, .. }) => usual.min(rare),
-            };
-            lowest = lowest.min(of_rule);
-        }
-        lowest
-    }
-
     /// Panics if a setting is out of its range.
     pub(crate) fn check(&self) {
         part_of_all("loss", self.loss);

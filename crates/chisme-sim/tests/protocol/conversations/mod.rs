@@ -18,7 +18,7 @@ use chisme_sim::{Cluster, describe, describe_cause, dissect, millis, secs};
 const REPORTS: &str = " reports: ";
 
 /// Gossip, the broadcast and anti-entropy, which conversations omit.
-const BACKGROUND: [&str; 4] = ["sync", "record", "gossip", "updates"];
+const BACKGROUND: [&str; 3] = ["sync", "gossip", "updates"];
 
 struct Conversation {
     cluster: Cluster,
@@ -104,7 +104,7 @@ impl Conversation {
             .filter(|(_, kind)| !BACKGROUND.contains(kind))
             .map(|(datagram, kind)| {
                 let (from, to) = (self.label(datagram.from), self.label(datagram.to));
-                let variant = if kind == "message" { variant(&datagram.bytes) } else { "" };
+                let variant = if kind == "transfer" { variant(&datagram.bytes) } else { "" };
                 format!("{from} -> {to}  {kind}{variant}")
             })
             .collect()
@@ -128,7 +128,7 @@ impl Conversation {
             for (_, received) in received {
                 let text = match received {
                     Received::Message(message) => format!("message {}", message.text()),
-                    Received::Missed { from } => format!("missed messages of {from}"),
+                    Received::Missed => "missed".to_owned(),
                 };
                 lines.push(format!("{label}{REPORTS}{text}"));
             }
@@ -154,21 +154,12 @@ fn membership_change(event: &Event) -> Option<String> {
     Some(change)
 }
 
-/// Returns the variant of a Message body. PROTOCOL.md has them under "Messages".
+/// Returns the kind of the first item of a Transfer. PROTOCOL.md has them under "Records and messages".
 fn variant(datagram: &[u8]) -> &'static str {
-    const VARIANTS: [&str; 8] = [
-        ": new",
-        ": repeated",
-        ": ack",
-        ": missing",
-        ": streams",
-        ": compare",
-        ": ask latest",
-        ": latest",
-    ];
+    const VARIANTS: [&str; 5] = [": new", ": requested", ": request", ": ack", ": checkpoint"];
     // Behind the header comes the Sender section, and then the Body section.
     let sender_len = usize::from(u16::from_be_bytes([datagram[31], datagram[32]]));
-    VARIANTS[usize::from(datagram[33 + sender_len + 3])]
+    VARIANTS[usize::from(datagram[33 + sender_len + 4])]
 }
 
 fn duration(text: &str) -> Duration {

@@ -1,4 +1,7 @@
 //! The data that members exchange: tags, services and messages.
 
+mod fixtures;
+mod missed;
+mod publishing;
 mod pubsub;
 mod tags_and_services;

@@ -7,17 +7,7 @@ use chisme_sim::{Cluster, few_seeds, millis, secs};
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
 
-/// Returns the texts that a node has received since its start, and `-` for each `Missed`.
-fn texts(cluster: &Cluster, of: &str) -> Vec<String> {
-    let mut texts = Vec::new();
-    for (_, received) in cluster.received_by(of) {
-        texts.push(match received {
-            Received::Message(message) => message.text().into_owned(),
-            Received::Missed { .. } => "-".to_owned(),
-        });
-    }
-    texts
-}
+use super::fixtures::{settled, stream, texts};
 
 /// Publishes one message, and returns how long it took until all have it.
 fn spread(cluster: &mut Cluster, from: &str, text: &str) -> Duration {
@@ -41,17 +31,6 @@ fn spread(cluster: &mut Cluster, from: &str, text: &str) -> Duration {
     last
 }
 
-/// Publishes this many messages per second, for some seconds.
-fn stream(cluster: &mut Cluster, from: &[&str], per_second: u32, time: Duration) {
-    let end = cluster.now() + time;
-    let mut number = 0;
-    while cluster.now() < end {
-        cluster.publish(from[number % from.len()], "cache", &format!("{number}"));
-        number += 1;
-        cluster.run_for(secs(1) / per_second);
-    }
-}
-
 #[test]
 fn message_reaches_all_members_at_once() {
     for (nodes, limit) in [(32, millis(50)), (128, millis(60))] {
@@ -72,7 +51,7 @@ fn message_reaches_all_members_at_once() {
 #[test]
 fn lost_messages_are_repeated() {
     for seed in few_seeds(1, 5) {
-        let mut cluster = Cluster::builder().nodes(32).seed(seed).formed();
+        let mut cluster = settled(32, seed);
         cluster.loss(0.1);
         let mut times: Vec<Duration> = (0..100)
             .map(|n| {
@@ -93,7 +72,7 @@ fn lost_messages_are_repeated() {
 #[test]
 fn thousand_messages_arrive_in_order() {
     for seed in few_seeds(1, 3) {
-        let mut cluster = Cluster::builder().nodes(32).seed(seed).formed();
+        let mut cluster = settled(32, seed);
         stream(&mut cluster, &["n3", "n17"], 100, secs(10));
         cluster.run_for(secs(1));
         for label in cluster.running() {
@@ -106,32 +85,46 @@ fn thousand_messages_arrive_in_order() {
 #[test]
 fn heavy_loss_leaves_no_silent_gap() {
     for seed in few_seeds(1, 3) {
-        let mut cluster = Cluster::builder().nodes(16).seed(seed).formed();
+        let mut cluster = settled(16, seed);
         cluster.loss(0.3);
         stream(&mut cluster, &["n3", "n5"], 10, secs(60));
         cluster.run_for(secs(6));
         cluster.assert_delivered(secs(5));
-        let missed = (0..16).map(|n| cluster.counters(&format!("n{n}")).messages_missed);
-        println!("30 % loss, seed {seed}: {} times missed", missed.sum::<u64>());
+        println!("30 % loss, seed {seed}: {} times missed", cluster.missed());
+        assert!(cluster.missed() <= 1, "seed {seed}");
     }
 }
 
 #[test]
-fn member_that_was_cut_off_catches_up_or_misses_once() {
-    for (cut, missed) in [(secs(30), 0), (secs(90), 1)] {
-        for seed in few_seeds(1, 3) {
-            let mut cluster = Cluster::builder().nodes(8).seed(seed).formed();
-            stream(&mut cluster, &["n3"], 10, secs(2));
-            cluster.isolate("n5");
-            stream(&mut cluster, &["n3"], 10, cut);
-            cluster.heal();
-            stream(&mut cluster, &["n3"], 10, secs(15));
-            cluster.run_for(secs(5));
-            let texts = texts(&cluster, "n5");
-            let all = texts.iter().filter(|text| *text == "-").count();
-            assert_eq!(all, missed, "{cut:?}, seed {seed}: {texts:?}");
-            assert!(texts.len() > 400, "{}", texts.len());
-            cluster.assert_delivered(secs(5));
+fn member_that_was_cut_off_catches_up() {
+    for seed in few_seeds(1, 3) {
+        let mut cluster = settled(8, seed);
+        cluster.isolate("n5");
+        stream(&mut cluster, &["n3"], 10, secs(30));
+        cluster.heal();
+        cluster.run_for(secs(15));
+        assert_eq!(texts(&cluster, "n5").len(), 300, "seed {seed}");
+    }
+}
+
+#[test]
+fn reader_behind_a_single_link_gets_the_message() {
+    for seed in few_seeds(3, 30) {
+        let mut cluster = settled(12, seed);
+        let far = ["n8", "n10", "n11"];
+        let all = cluster.running();
+        for label in far {
+            let others = all.iter().map(String::as_str);
+            let unreachable: Vec<&str> =
+                others.filter(|other| ![label, "n9"].contains(other)).collect();
+            cluster.partition_oneway(&[label], &unreachable);
+            cluster.partition_oneway(&unreachable, &[label]);
+        }
+        cluster.run_for(secs(10));
+        cluster.publish("n1", "cache", "user:42");
+        cluster.run_for(secs(15));
+        for label in far {
+            assert_eq!(texts(&cluster, label), ["user:42"], "{label}, seed {seed}");
         }
     }
 }
@@ -139,7 +132,7 @@ fn member_that_was_cut_off_catches_up_or_misses_once() {
 #[test]
 fn frozen_member_catches_up() {
     for seed in few_seeds(1, 5) {
-        let mut cluster = Cluster::builder().nodes(8).seed(seed).formed();
+        let mut cluster = settled(8, seed);
         cluster.publish("n3", "cache", "first");
         cluster.freeze("n5");
         cluster.run_for(secs(5));
@@ -154,39 +147,35 @@ fn frozen_member_catches_up() {
 #[test]
 fn last_message_of_a_sender_that_crashed_is_not_lost() {
     for seed in few_seeds(3, 20) {
-        let mut cluster = Cluster::builder().nodes(8).seed(seed).formed();
+        let mut cluster = settled(8, seed);
         cluster.partition_oneway(&["n0", "n1", "n2", "n3", "n4", "n6", "n7"], &["n5"]);
         cluster.publish("n3", "cache", "last");
         cluster.run_for(millis(100));
         cluster.crash("n3");
         cluster.heal();
-        cluster.run_for(secs(5));
+        cluster.run_for(secs(10));
         assert_eq!(texts(&cluster, "n5"), ["last"], "seed {seed}");
     }
 }
 
 #[test]
-fn newcomer_gets_latest_messages_only() {
+fn newcomer_gets_no_old_messages() {
     for seed in few_seeds(3, 20) {
-        let mut cluster = Cluster::builder().nodes(8).seed(seed).formed();
+        let mut cluster = settled(8, seed);
         stream(&mut cluster, &["n3", "n4"], 10, secs(10));
-        cluster.publish_latest("n3", "settings", "old");
-        cluster.run_for(secs(1));
-        cluster.publish_latest("n4", "settings", "new");
-        cluster.run_for(secs(5));
-        cluster.crash("n4");
-        cluster.run_for(secs(100));
+        cluster.leave("n4");
+        cluster.run_for(secs(3));
         cluster.start("n8");
         cluster.run_for(secs(15));
-        assert_eq!(texts(&cluster, "n8"), ["new"], "seed {seed}");
+        assert!(texts(&cluster, "n8").is_empty(), "seed {seed}");
         cluster.publish("n3", "cache", "next");
         cluster.run_for(secs(5));
-        assert_eq!(texts(&cluster, "n8"), ["new", "next"], "seed {seed}");
+        assert_eq!(texts(&cluster, "n8"), ["next"], "seed {seed}");
         cluster.restart("n3");
         cluster.run_for(secs(5));
         cluster.publish("n3", "cache", "restarted");
         cluster.run_for(secs(5));
-        assert_eq!(texts(&cluster, "n8"), ["new", "next", "restarted"], "seed {seed}");
+        assert_eq!(texts(&cluster, "n8"), ["next", "restarted"], "seed {seed}");
         cluster.assert_delivered(secs(5));
     }
 }
@@ -208,7 +197,7 @@ fn long_message_arrives_whole() {
 #[test]
 fn parallel_long_messages_arrive() {
     for seed in few_seeds(2, 10) {
-        let mut cluster = Cluster::builder().nodes(3).seed(seed).formed();
+        let mut cluster = settled(3, seed);
         for number in 0..16 {
             cluster.publish("n1", "cache", &format!("{number}{}", "-".repeat(16_000)));
         }
@@ -217,27 +206,7 @@ fn parallel_long_messages_arrive() {
             assert_eq!(texts(&cluster, &label).len(), 16, "{label}, seed {seed}");
         }
         let sent = cluster.counters("n1").datagrams_sent;
-        assert!(sent < 1_500, "{sent} datagrams of 16 times 21 parts to 2 members");
-    }
-}
-
-#[test]
-fn first_latest_message_of_a_new_process_replaces_older_ones() {
-    for seed in few_seeds(3, 20) {
-        let mut cluster = Cluster::builder().nodes(8).seed(seed).formed();
-        for version in 0..5 {
-            cluster.publish_latest("n3", "settings", &format!("old {version}"));
-            cluster.run_for(secs(1));
-        }
-        cluster.run_for(secs(100));
-        cluster.start("n8");
-        cluster.expect_complete_within(secs(5));
-        cluster.publish_latest("n8", "settings", "new");
-        cluster.run_for(secs(5));
-        for label in cluster.running() {
-            let texts = texts(&cluster, &label);
-            assert_eq!(texts.last().map(String::as_str), Some("new"), "{label}, seed {seed}");
-        }
+        assert!(sent < 1_500, "{sent} datagrams of 16 times 59 fragments to 2 members");
     }
 }
 
@@ -245,25 +214,24 @@ fn first_latest_message_of_a_new_process_replaces_older_ones() {
 fn messages_cost_nothing_at_rest() {
     let mut cluster = Cluster::builder().nodes(8).seed(1).formed();
     cluster.publish("n3", "cache", "once");
-    cluster.run_for(secs(120));
+    cluster.run_for(secs(3));
     cluster.record_datagrams();
     cluster.run_for(secs(60));
     let kinds =
         cluster.recorded().iter().map(|datagram| chisme_sim::dissect::kind(&datagram.bytes));
-    assert_eq!(kinds.filter(|kind| *kind == "message").count(), 0);
+    assert_eq!(kinds.filter(|kind| *kind == "transfer").count(), 0);
 }
 
 #[test]
 fn many_messages_do_not_delay_membership() {
     for seed in few_seeds(1, 3) {
-        let mut cluster = Cluster::builder().nodes(32).seed(seed).formed();
+        let mut cluster = settled(32, seed);
         let since = cluster.now();
         stream(&mut cluster, &["n1", "n2", "n3", "n4", "n5", "n6", "n7", "n8"], 1_000, secs(10));
         cluster.run_for(secs(6));
         assert_eq!(cluster.count_kind("down", since), 0);
         cluster.assert_delivered(secs(5));
-        let missed = (0..32).map(|n| cluster.counters(&format!("n{n}")).messages_missed);
-        println!("1,000 messages a second, seed {seed}: {} times missed", missed.sum::<u64>());
+        assert_eq!(cluster.missed(), 0, "seed {seed}");
     }
 }
 
@@ -282,6 +250,7 @@ fn no_message_is_lost_in_silence_under_random_faults() {
                 2 => cluster.isolate(&label),
                 3 => cluster.partition(&["n0", "n1", "n2", "n3"]),
                 4 | 5 => cluster.heal(),
+                7 if cluster.is_running(&label) && frozen.is_none() => cluster.leave(&label),
                 6 if frozen.is_none() && cluster.is_running(&label) => {
                     cluster.freeze(&label);
                     frozen = Some(label.clone());

@@ -333,7 +333,7 @@ fn idle_records_cause_no_traffic() {
         *rate = (sent(&cluster) - before) / 32 / 100;
         for label in cluster.running() {
             let counters = cluster.counters(&label);
-            assert_eq!((counters.records_refused, counters.record_fetches_dropped), (0, 0));
+            assert_eq!((counters.transfers_refused, counters.fetches_dropped), (0, 0));
         }
     }
     let [without, with] = rate;

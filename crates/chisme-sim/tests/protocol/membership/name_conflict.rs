@@ -1,6 +1,6 @@
 //! Name conflicts: two running nodes with the same name. Both report the error.
 
-use chisme_proto::{ContactResult, Event, Refusal, StopReason};
+use chisme_proto::{ContactResult, Event, NodeState, Refusal};
 use chisme_sim::{Cluster, few_seeds, secs};
 
 fn names(event: &Event) -> Option<&str> {
@@ -97,7 +97,7 @@ fn newcomer_gets_name_after_holder_crashes() {
 }
 
 #[test]
-fn lower_session_stops_when_islands_merge() {
+fn lower_session_gives_way_when_islands_merge() {
     for seed in few_seeds(4, 20) {
         let mut cluster = Cluster::new(seed);
         for island in ["a", "b"] {
@@ -116,12 +116,12 @@ fn lower_session_stops_when_islands_merge() {
         for label in cluster.running() {
             cluster.setup(&label).seeds = Some(vec!["a0".to_owned(), "b0".to_owned()]);
         }
-        cluster
-            .expect_within(secs(100), "a2, with the lower session, stops", |c| !c.is_running("a2"));
-        assert_eq!(cluster.stopped("a2"), Some(StopReason::NameConflict));
-        cluster.expect_complete_within(secs(60));
-        cluster.run_for(secs(60));
-        cluster.assert_complete();
+        cluster.expect_within(secs(100), "a2, with the lower session, gives way", |c| {
+            has_given_way(c, "a2")
+        });
+        cluster.run_for(secs(120));
+        assert!(has_given_way(&cluster, "a2"), "seed {seed}");
+        assert_eq!(cluster.up_view("a0").len(), 6, "seed {seed}");
         let session = cluster.session("b2");
         for label in ["a0", "a1", "a3", "b0", "b1", "b3"] {
             let twin = cluster.member(label, "twin").expect("a member");
@@ -145,11 +145,30 @@ fn duplicate_name_resolves_when_partition_heals() {
         cluster.run_for(secs(30));
         assert!(cluster.up_view("n5").contains("n1"), "the second holder has joined its side");
         cluster.heal();
-        cluster
-            .expect_within(secs(90), "n1, with the older session, stops", |c| !c.is_running("n1"));
-        assert_eq!(cluster.stopped("n1"), Some(StopReason::NameConflict));
-        cluster.expect_complete_within(secs(60));
+        cluster.expect_within(secs(90), "n1, with the older session, gives way", |c| {
+            has_given_way(c, "n1")
+        });
+        cluster.run_for(secs(60));
+        for label in ["n0", "n2", "n7"] {
+            let holder = cluster.member(label, "n1").expect("a member");
+            assert!(
+                holder.state.is_up() && holder.session == cluster.session("second"),
+                "seed {seed}"
+            );
+        }
+
+        // The name is free again.
+        cluster.leave("second");
+        cluster.run_for(secs(1));
+        cluster.expect_complete_within(secs(30));
+        assert_eq!(cluster.health_of("n1").state, NodeState::Joined);
         cluster.run_for(secs(60));
         cluster.assert_complete();
     }
+}
+
+/// Returns whether a node runs like a newcomer that was refused.
+fn has_given_way(cluster: &Cluster, label: &str) -> bool {
+    let health = cluster.health_of(label);
+    health.state == NodeState::Joining && health.is_refused && cluster.up_view(label).is_empty()
 }

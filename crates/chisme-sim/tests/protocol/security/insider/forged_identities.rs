@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use chisme_proto::StopReason;
+use chisme_proto::NodeState;
 use chisme_sim::{Cluster, Datagram, few_seeds, millis, secs, seeds};
 
 use super::forger::{BODY, Forger, UPDATES, section, sections};
@@ -122,7 +122,7 @@ impl Impostor {
 }
 
 #[test]
-fn claimed_names_stop_nobody_within_five_seconds() {
+fn short_name_claims_disturb_nobody() {
     for seed in few_seeds(2, 6) {
         let (mut cluster, forgers) = cluster_with_forgers(seed);
         let mut impostor = Impostor::claim_all_names(&mut cluster, forgers);
@@ -135,24 +135,24 @@ fn claimed_names_stop_nobody_within_five_seconds() {
 }
 
 #[test]
-fn node_stops_after_ten_second_name_claim() {
+fn node_gives_way_after_ten_second_name_claim() {
     for seed in seeds(3) {
         let (mut cluster, forgers) = cluster_with_forgers(seed);
         let mut impostor = Impostor::claim(&mut cluster, forgers, &["n0".to_owned()]);
         impostor.answer_for(&mut cluster, millis(9_900));
-        assert_eq!(cluster.running().len(), 8);
+        assert_eq!(cluster.health_of("n0").state, NodeState::Joined);
         impostor.answer_for(&mut cluster, secs(1));
-        assert_eq!(cluster.stopped("n0"), Some(StopReason::NameConflict));
-        assert_eq!(cluster.running().len(), 7);
+        assert_eq!(cluster.health_of("n0").state, NodeState::Joining);
+        cluster.expect_complete_within(secs(30));
     }
 }
 
 #[test]
-fn address_that_claims_several_names_stops_nobody() {
+fn cluster_recovers_after_all_names_were_claimed() {
     for seed in few_seeds(3, 10) {
         let (mut cluster, forgers) = cluster_with_forgers(seed);
         let mut impostor = Impostor::claim_all_names(&mut cluster, forgers);
-        impostor.answer_for(&mut cluster, secs(30));
+        impostor.answer_for(&mut cluster, secs(300));
         assert_eq!(cluster.running().len(), 8);
         cluster.expect_complete_within(secs(30));
     }

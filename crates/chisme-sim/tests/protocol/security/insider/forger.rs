@@ -19,6 +19,7 @@ pub(crate) const DIGEST: u8 = 3;
 const LONGEST: usize = 1_232;
 
 pub(crate) const SWIM: u8 = 6;
+pub(crate) const TRANSFER: u8 = 15;
 pub(crate) const PROBE: u8 = 16;
 pub(crate) const PROBE_ACK: u8 = 17;
 pub(crate) const RELAY: u8 = 18;
@@ -167,10 +168,11 @@ pub(crate) fn cluster_with_forger(seed: u64) -> (Cluster, Forger, Vec<Datagram>)
     cluster.run_for(secs(5));
     cluster.thaw("n3");
     cluster.ping("n1", "n2");
-    // Cover all messages about records: parts, announcements, requests and digests.
+    // Cover all items of a Transfer.
     let tags = |value: String| RecordEdit::SetTags([("tag".to_owned(), value)].into());
     cluster.edit_record("n4", tags("x".repeat(4_000)));
     cluster.edit_record("mad", tags("small".to_owned()));
+    cluster.publish("n1", "cache", "text");
     cluster.run_for(secs(5));
     cluster.partition(&["n1", "n2"]);
     cluster.run_for(secs(15));

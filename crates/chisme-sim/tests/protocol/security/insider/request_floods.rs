@@ -3,26 +3,25 @@
 use chisme_sim::{Cluster, millis, secs};
 use sha2::{Digest as _, Sha256};
 
-use super::forger::{BODY, DIGEST, Forger, SWIM, cluster_with_forger, section, sections};
+use super::forger::{BODY, DIGEST, Forger, SWIM, TRANSFER, cluster_with_forger, section, sections};
 
-/// Returns the number of Record datagrams from `n0` to the forger since index `from`.
+/// Returns the number of Transfer datagrams from `n0` to the forger since index `from`.
 fn records_drawn(cluster: &Cluster, from: usize, forger: &Forger) -> usize {
     let of_n0 = cluster.address("n0");
     let drawn = cluster.recorded()[from..].iter();
-    drawn.filter(|d| d.from == of_n0 && d.to == forger.from && d.bytes[1] == RECORD).count()
+    drawn.filter(|d| d.from == of_n0 && d.to == forger.from && d.bytes[1] == TRANSFER).count()
 }
 
 const SYNC: u8 = 0x40;
 
-const RECORD: u8 = 0x60;
-
-/// Returns a request for five of the six fragments of n4's record.
+/// Returns a request for ten of the 15 fragments of n4's record.
 fn ask_for_n4(cluster: &Cluster) -> Vec<u8> {
-    // No announcements, no parts, one request.
-    let mut ask = vec![0, 0, 1];
+    // One item, a Request.
+    let mut ask = vec![1, 2];
     ask.extend_from_slice(&Sha256::digest("n4@sim")[..16]);
     ask.extend_from_slice(&cluster.session("n4").to_u64().to_be_bytes());
-    ask.extend_from_slice(&[1, 0x1f]);
+    // A record, its version, and the fragments that have arrived.
+    ask.extend_from_slice(&[0, 1, 0x1f]);
     ask
 }
 
@@ -37,17 +36,17 @@ fn record_requests_are_rate_limited() {
         let from = cluster.recorded().len();
         for _ in 0..times {
             let body = [forger.sender.clone(), section(BODY, &ask)].concat();
-            let forged = forger.seal(RECORD, &receiver, &body);
+            let forged = forger.seal(TRANSFER, &receiver, &body);
             cluster.inject(forger.from, "n0", &forged);
         }
         cluster.run_for(millis(10));
         records_drawn(cluster, from, &forger)
     };
-    assert_eq!(flood(&mut cluster, 1), 5, "five of its six fragments");
+    assert_eq!(flood(&mut cluster, 1), 5, "two fragments in each datagram");
     let drawn = flood(&mut cluster, 100);
     assert!((1..=140).contains(&drawn), "{drawn} fragments");
-    let limited = cluster.counters("n0").record_fragments_limited;
-    assert!(limited > 300, "{limited} withheld, {drawn} sent");
+    let limited = cluster.counters("n0").transfers_limited;
+    assert!(limited > 70, "{limited} withheld, {drawn} sent");
 }
 
 #[test]

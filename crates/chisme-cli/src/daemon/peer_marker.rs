@@ -1,0 +1,56 @@
+//! Remembers across a restart that the agent had peers, so that the next agent does not take itself for the first node.
+//!
+//! The marker is an empty file in the runtime directory.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use chisme::{Cluster, NodeState};
+
+/// How often a node that is joining is checked. It becomes the first one without an event.
+const JOINING_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+pub(super) struct PeerMarker {
+    path: PathBuf,
+    pub(super) exists: bool,
+}
+
+impl PeerMarker {
+    pub(super) fn read(path: PathBuf) -> Self {
+        Self { exists: path.exists(), path }
+    }
+
+    /// Keeps the marker up to date until the node stops.
+    pub(super) async fn follow(mut self, cluster: Cluster) {
+        let mut events = cluster.events();
+        loop {
+            let health = cluster.health();
+            let is_joining = health.state == NodeState::Joining;
+            if !is_joining {
+                // A member that is down may only be unreachable, and will look for this node.
+                self.set(health.alive + health.suspected + health.down > 1);
+            }
+            tokio::select! {
+                event = events.next() => if event.is_none() {
+                    return;
+                },
+                () = tokio::time::sleep(JOINING_CHECK_INTERVAL), if is_joining && self.exists => {}
+            }
+        }
+    }
+
+    fn set(&mut self, has_peers: bool) {
+        if std::mem::replace(&mut self.exists, has_peers) == has_peers {
+            return;
+        }
+        let result =
+            if has_peers { fs::write(&self.path, "") } else { fs::remove_file(&self.path) };
+        if let Err(error) = result
+            && error.kind() != ErrorKind::NotFound
+        {
+            tracing::warn!("cannot update {}: {error}", self.path.display());
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! What this node knows of its cluster: joining, first, joined or cut off. This is the only place that decides it.
+
+use super::Node;
+use crate::context::Spread;
+use crate::membership::Details;
+use crate::types::{Id, Status};
+use crate::{Connectivity, NodeState, Output};
+
+impl Node {
+    /// Returns what this node knows of its cluster, and when it last heard a member.
+    pub fn reach(&self) -> Connectivity {
+        let state = self.local.state;
+        let is_member = state.has_joined();
+        Connectivity {
+            last_heard: is_member.then_some(self.local.health.last_heard()),
+            state,
+            is_refused: self.components.join.was_refused && !is_member,
+        }
+    }
+
+    /// Follows the evidence, after each input.
+    pub(super) fn update_state(&mut self) {
+        self.set_state(self.present_state());
+    }
+
+    fn present_state(&self) -> NodeState {
+        let was_member = self.local.state.has_joined();
+        if was_member && self.components.quorum.is_cut_off() {
+            return NodeState::CutOff;
+        }
+        if was_member || self.members.answered() > 0 {
+            return NodeState::Joined;
+        }
+        let join = &self.components.join;
+        if self.members.up() == 0 && join.expects_nobody(&self.config, &self.local, self.now) {
+            return NodeState::First;
+        }
+        NodeState::Joining
+    }
+
+    fn set_state(&mut self, state: NodeState) {
+        let old = std::mem::replace(&mut self.local.state, state);
+        if old != state {
+            self.output(Output::StateChanged(state));
+            self.run(|components, cx| components.pubsub.on_state(old, cx));
+        }
+    }
+
+    /// Another process has the name of this node. Like a refused newcomer, this node has no members until it joins again.
+    /// Their tombstones stay, so that it dials them when the name is free.
+    pub(super) fn give_way(&mut self) {
+        let mut members: Vec<(Id, Status)> = Vec::new();
+        for member in self.members.iter() {
+            members.push((member.id(), Status::forgotten(member.status.incarnation)));
+        }
+        for (id, status) in members {
+            self.apply_update(id, status, Details::default(), Spread::No);
+        }
+        self.set_state(NodeState::Joining);
+    }
+}

@@ -1,0 +1,107 @@
+//! Decides when readers get `Missed`: whenever this node cannot show that it has every message.
+
+use std::time::Duration;
+
+use super::log::MESSAGE_RETENTION;
+use crate::context::{Context, Timer};
+use crate::membership::{RESTART_WINDOW, StatusChange};
+use crate::{Instant, MemberState, Output, Received};
+
+/// The doubts within this time after a `Missed` become one further `Missed`, unless a message comes between them.
+const COALESCE_PERIOD: Duration = Duration::from_millis(500);
+
+/// Why messages may be missing.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Doubt {
+    /// Nobody has filled a gap in the numbers of a sender.
+    Gap,
+    /// A member is down, so its last number is unknown.
+    MemberDown,
+    /// A member was out of reach, where it may have confirmed the messages of others.
+    MemberReturned,
+    /// This node joins, and the cluster has published before.
+    Joined,
+    /// This node is cut off, or was until now.
+    CutOff,
+    /// This process was stopped.
+    Stopped,
+    /// This node has taken a new session, so others had given up the old one.
+    NewSession,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Missed {
+    /// When the readers last got `Missed`.
+    last: Option<Instant>,
+    /// Whether a doubt has come up since.
+    is_pending: bool,
+    /// Since when no other member is up, if one ever was.
+    alone_since: Option<Instant>,
+}
+
+impl Missed {
+    pub(super) fn on_change(&mut self, change: &StatusChange, cx: &mut Context<'_>) {
+        if let Some(doubt) = self.doubt_after(change, cx) {
+            self.report(doubt, cx);
+        }
+        if change.was_up && cx.members.up() == 0 {
+            self.alone_since = Some(cx.now);
+        }
+    }
+
+    fn doubt_after(&self, change: &StatusChange, cx: &Context<'_>) -> Option<Doubt> {
+        let is_down = change.status.state == MemberState::Down;
+        if change.was_up && (is_down || change.is_new_process) {
+            return Some(Doubt::MemberDown);
+        }
+        if is_down {
+            return change.is_new_process.then_some(Doubt::MemberDown);
+        }
+        if change.previous_state == Some(MemberState::Down) {
+            return Some(Doubt::MemberReturned);
+        }
+        if change.was_up || !change.status.is_up() {
+            return None;
+        }
+        if cx.members.up() == 1 && !self.is_restart_of_only_peer(change, cx) {
+            return Some(Doubt::Joined);
+        }
+        // A process that has run for so long comes from a cluster that had formed apart from this one.
+        let started = change.id.session.unix_millis();
+        let age = Duration::from_millis(cx.local.clock.unix_millis(cx.now).saturating_sub(started));
+        (age > MESSAGE_RETENTION).then_some(Doubt::MemberReturned)
+    }
+
+    /// Returns whether the only peer has left and is back at once. Then nobody can have confirmed a message meanwhile.
+    fn is_restart_of_only_peer(&self, change: &StatusChange, cx: &Context<'_>) -> bool {
+        if change.previous_state != Some(MemberState::Left) {
+            return false;
+        }
+        if self.alone_since.is_none_or(|since| cx.now - since >= RESTART_WINDOW) {
+            return false;
+        }
+        cx.members.gone().all(|other| cx.now - other.since >= RESTART_WINDOW)
+    }
+
+    /// Gives the readers `Missed`: at once, or together with further doubts if they have just got one.
+    pub(super) fn report(&mut self, doubt: Doubt, cx: &mut Context<'_>) {
+        tracing::debug!(?doubt, "messages may be missing");
+        self.is_pending = true;
+        match self.last {
+            Some(last) if cx.now - last < COALESCE_PERIOD => {
+                cx.timers.set_earlier(Timer::Missed, last + COALESCE_PERIOD);
+            }
+            _ => self.flush(cx),
+        }
+    }
+
+    /// Gives the readers the `Missed` that waits, if there is one.
+    pub(super) fn flush(&mut self, cx: &mut Context<'_>) {
+        if std::mem::take(&mut self.is_pending) {
+            self.last = Some(cx.now);
+            cx.timers.clear(Timer::Missed);
+            cx.counters.messages_missed += 1;
+            cx.output(Output::Received(Received::Missed));
+        }
+    }
+}

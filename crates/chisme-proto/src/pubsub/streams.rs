@@ -1,0 +1,293 @@
+//! Delivers the messages of each sender in order. Requests what is missing, and gives up a gap that nobody fills.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::PubSub;
+use super::missed::Doubt;
+use crate::context::{Action, Context, Timer};
+use crate::membership::{Entry, RunTime};
+use crate::types::Id;
+use crate::wire::{Checkpoint, ContentId, Item, Malformed, Origin, message_from_bytes};
+use crate::{Instant, NodeName, Session, Usage};
+
+/// A message may take a longer way than the next one, so a node waits before it requests it.
+const REORDER_DELAY: Duration = Duration::from_millis(30);
+
+/// How many numbers of a gap are requested at a time, and how often.
+const REQUEST_WINDOW: u64 = 128;
+const REQUEST_INTERVAL: Duration = Duration::from_millis(200);
+
+/// How long the next message of a sender may be missing.
+const GAP_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// For so long after its join, a node takes the checkpoints that it learns as the past, whose messages are not for its readers.
+const NEWCOMER_PERIOD: Duration = Duration::from_secs(5);
+
+/// When a node repeats the last number of a departed sender to its neighbours. Anti-entropy covers only members that are
+/// up, and a neighbour may have missed the whole life of a short job. One that hears nothing for longer is cut off.
+const DEPARTURE_REPEATS: [Duration; 2] = [Duration::from_secs(2), Duration::from_secs(8)];
+const MAX_DEPARTURE_REPEATS: usize = 512;
+
+/// The limit of streams besides those of members that are up.
+const MAX_DEPARTED_STREAMS: usize = 1_024;
+
+#[derive(Debug, Default)]
+pub(super) struct Streams {
+    all: BTreeMap<Origin, Stream>,
+    gaps: BTreeMap<Origin, Gap>,
+    /// By the time of the repetition and the sender: when the sender departed.
+    departures: BTreeMap<(Instant, Origin), Instant>,
+    newcomer_until: Instant,
+}
+
+/// The messages of one sender in one session.
+#[derive(Debug)]
+struct Stream {
+    name: NodeName,
+    /// The number of the next message for the readers.
+    next: u64,
+    /// The highest number that is known to exist.
+    last: u64,
+    /// When that number became known.
+    changed: Instant,
+}
+
+/// The next message of a stream is missing.
+#[derive(Debug)]
+struct Gap {
+    /// Since when the stream has not advanced.
+    since: RunTime,
+    request_at: Instant,
+    /// The member that has told of a later number.
+    source: Id,
+}
+
+impl Streams {
+    pub(super) fn usage(&self, member_places: usize) -> [Usage; 2] {
+        [
+            Usage::new("message_senders", self.all.len(), member_places + MAX_DEPARTED_STREAMS),
+            Usage::new("departure_repeats", self.departures.len(), MAX_DEPARTURE_REPEATS),
+        ]
+    }
+
+    pub(super) fn joined(&mut self, now: Instant) {
+        self.newcomer_until = now + NEWCOMER_PERIOD;
+    }
+
+    /// Returns the streams of all sessions of a name, the oldest first.
+    fn of_name(&self, origin: Origin) -> impl Iterator<Item = (&Origin, &Stream)> {
+        let oldest = Origin { session: Session::NONE, ..origin };
+        self.all.range(oldest..).take_while(move |(other, _)| other.hash == origin.hash)
+    }
+}
+
+impl PubSub {
+    /// Returns whether this node still needs a message of another member.
+    pub(crate) fn needs(&self, id: &ContentId, cx: &Context<'_>) -> bool {
+        match self.streams.all.get(&id.origin) {
+            Some(stream) => id.number >= stream.next && self.log.get(id).is_none(),
+            // Readers need the name. The checkpoint will bring it.
+            None => cx.members.find(id.origin.hash).is_some(),
+        }
+    }
+
+    /// Takes a message that this node [needs](Self::needs).
+    pub(crate) fn add(
+        &mut self,
+        id: ContentId,
+        bytes: Vec<u8>,
+        from: Id,
+        cx: &mut Context<'_>,
+    ) -> Result<(), Malformed> {
+        message_from_bytes(&bytes)?;
+        if let Some(sender) = cx.members.find(id.origin.hash) {
+            self.open(id.origin, &sender.name, cx);
+        }
+        cx.counters.messages_received += 1;
+        self.log.add(id, bytes.into(), cx.now);
+        self.advance(id.origin, id.number, from, cx);
+        Ok(())
+    }
+
+    /// `from` knows that another member has published up to this number.
+    pub(crate) fn handle_checkpoint(
+        &mut self,
+        checkpoint: &Checkpoint,
+        from: Id,
+        cx: &mut Context<'_>,
+    ) {
+        let origin = checkpoint.origin();
+        self.open(origin, &checkpoint.name, cx);
+        if cx.now < self.streams.newcomer_until
+            && let Some(stream) = self.streams.all.get_mut(&origin)
+            && stream.next == 1
+        {
+            stream.next = checkpoint.number + 1;
+            self.missed.report(Doubt::Joined, cx);
+        }
+        self.advance(origin, checkpoint.number, from, cx);
+    }
+
+    /// A member that was up is down or has left. If it has left, it has said its last number.
+    pub(super) fn sender_departed(&mut self, member: Id, cx: &mut Context<'_>) {
+        let Some(entry) = cx.members.exactly(&member) else { return };
+        let number = cx.members.progress(entry).checkpoint;
+        if number > 0 {
+            let checkpoint =
+                Checkpoint { name: entry.name.clone(), session: member.session, number };
+            self.handle_checkpoint(&checkpoint, member, cx);
+        }
+        if !self.streams.all.contains_key(&entry.origin()) {
+            return;
+        }
+        for delay in DEPARTURE_REPEATS {
+            if self.streams.departures.len() < MAX_DEPARTURE_REPEATS {
+                self.streams.departures.insert((cx.now + delay, entry.origin()), cx.now);
+                cx.timers.set_earlier(Timer::Gaps, cx.now + delay);
+            }
+        }
+    }
+
+    /// Starts to follow a sender, unless this node does. If there is no room, the departed sender that has been silent for the
+    /// longest time makes way.
+    fn open(&mut self, origin: Origin, name: &NodeName, cx: &mut Context<'_>) {
+        if self.streams.all.contains_key(&origin) {
+            return;
+        }
+        if self.streams.all.len() >= cx.members.places() + MAX_DEPARTED_STREAMS {
+            let departed = self.streams.all.iter().filter(|(other, _)| !is_up(other, cx));
+            if let Some((&oldest, _)) = departed.min_by_key(|(_, stream)| stream.changed) {
+                self.give_up(oldest, cx);
+                self.streams.all.remove(&oldest);
+            }
+        }
+        let stream = Stream { name: name.clone(), next: 1, last: 0, changed: cx.now };
+        self.streams.all.insert(origin, stream);
+    }
+
+    /// A sender has used this number. Delivers the messages that are next, and notes a gap behind them.
+    fn advance(&mut self, origin: Origin, number: u64, source: Id, cx: &mut Context<'_>) {
+        let Some(stream) = self.streams.all.get_mut(&origin) else { return };
+        if number > stream.last {
+            stream.last = number;
+            stream.changed = cx.now;
+        }
+        let old_next = stream.next;
+        self.deliver_next(origin, cx);
+        let Some(stream) = self.streams.all.get(&origin) else { return };
+        if stream.next > stream.last {
+            self.streams.gaps.remove(&origin);
+            return;
+        }
+        let new = Gap { since: cx.run_time(), request_at: cx.now + REORDER_DELAY, source };
+        let gap = self.streams.gaps.entry(origin).or_insert(new);
+        if stream.next > old_next {
+            gap.since = cx.run_time();
+        }
+        cx.timers.set_earlier(Timer::Gaps, gap.request_at);
+    }
+
+    /// Delivers the messages of a stream up to the first one that is missing.
+    fn deliver_next(&mut self, origin: Origin, cx: &mut Context<'_>) {
+        while let Some(stream) = self.streams.all.get_mut(&origin) {
+            let id = ContentId::message(origin, stream.next);
+            if self.log.get(&id).is_none() {
+                return;
+            }
+            stream.next += 1;
+            let name = stream.name.clone();
+            if self.is_overtaken(origin, cx) {
+                self.missed.report(Doubt::Gap, cx);
+                continue;
+            }
+            self.end_earlier_sessions(origin, cx);
+            self.deliver(&name, &id, cx);
+        }
+    }
+
+    /// Returns whether the readers have gone on to a later session of this sender. The member table decides which session
+    /// counts, so that a forged one mutes nobody.
+    fn is_overtaken(&self, origin: Origin, cx: &Context<'_>) -> bool {
+        if is_up(&origin, cx) {
+            return false;
+        }
+        let mut sessions = self.streams.of_name(origin);
+        sessions.any(|(other, stream)| other.session > origin.session && stream.next > 1)
+    }
+
+    /// Gives up the gaps in earlier sessions of a sender, so that `Missed` comes before the messages of this one.
+    fn end_earlier_sessions(&mut self, origin: Origin, cx: &mut Context<'_>) {
+        let oldest = Origin { session: Session::NONE, ..origin };
+        while let Some((&earlier, _)) = self.streams.gaps.range(oldest..origin).next() {
+            self.give_up(earlier, cx);
+        }
+    }
+
+    /// Ends the gap of a stream: delivers the messages that are here, with `Missed` in place of the others.
+    fn give_up(&mut self, origin: Origin, cx: &mut Context<'_>) {
+        self.streams.gaps.remove(&origin);
+        while let Some(stream) = self.streams.all.get_mut(&origin)
+            && stream.next <= stream.last
+        {
+            let held = self.log.first_of(origin, stream.next..=stream.last);
+            stream.next = held.unwrap_or(stream.last + 1);
+            self.missed.report(Doubt::Gap, cx);
+            self.deliver_next(origin, cx);
+        }
+    }
+
+    /// Requests missing messages, gives up old gaps, and repeats the last numbers of departed senders.
+    pub(crate) fn gaps_due(&mut self, cx: &mut Context<'_>) {
+        let mut timed_out = Vec::new();
+        for (origin, gap) in &mut self.streams.gaps {
+            if cx.run_time() - gap.since >= GAP_TIMEOUT {
+                timed_out.push(*origin);
+                continue;
+            }
+            if gap.request_at <= cx.now
+                && let Some(stream) = self.streams.all.get(origin)
+            {
+                gap.request_at = cx.now + REQUEST_INTERVAL;
+                let numbers = stream.next..=stream.last.min(stream.next + REQUEST_WINDOW - 1);
+                let ids = numbers.map(|number| ContentId::message(*origin, number));
+                let ids = ids.filter(|id| self.log.get(id).is_none()).collect();
+                cx.act(Action::Fetch { ids, source: gap.source });
+            }
+            cx.timers.set_earlier(Timer::Gaps, gap.request_at);
+        }
+        for origin in timed_out {
+            self.give_up(origin, cx);
+        }
+        self.repeat_departures(cx);
+    }
+
+    fn repeat_departures(&mut self, cx: &mut Context<'_>) {
+        while let Some(first) = self.streams.departures.first_entry() {
+            let (at, origin) = *first.key();
+            if at > cx.now {
+                return cx.timers.set_earlier(Timer::Gaps, at);
+            }
+            let departed = first.remove();
+            let Some(stream) = self.streams.all.get(&origin) else { continue };
+            let checkpoint = Checkpoint {
+                name: stream.name.clone(),
+                session: origin.session,
+                number: stream.last,
+            };
+            for to in cx.members.neighbours(cx.local.hash) {
+                // The messages are not for a member that came later.
+                if cx.members.exactly(&to).is_some_and(|member| member.since <= departed) {
+                    cx.act(Action::SendItems {
+                        to,
+                        items: vec![Item::Checkpoint(checkpoint.clone())],
+                    });
+                }
+            }
+        }
+    }
+}
+
+fn is_up(origin: &Origin, cx: &Context<'_>) -> bool {
+    cx.members.in_session(origin.hash, origin.session).is_some_and(Entry::is_up)
+}

@@ -1,0 +1,20 @@
+//! The encoding of a whole message: the length of its topic (1 byte), the topic, and the data.
+
+use super::Malformed;
+use crate::MAX_TOPIC_BYTES;
+
+/// Returns the bytes of a message whose topic is within the limit.
+pub(crate) fn message_to_bytes(topic: &str, data: &[u8]) -> Vec<u8> {
+    let topic_len = u8::try_from(topic.len()).expect("a topic has at most 128 bytes");
+    [&[topic_len], topic.as_bytes(), data].concat()
+}
+
+/// Returns the topic and the data of a message.
+pub(crate) fn message_from_bytes(bytes: &[u8]) -> Result<(&str, &[u8]), Malformed> {
+    let (&topic_len, rest) = bytes.split_first().ok_or(Malformed)?;
+    if !(1..=MAX_TOPIC_BYTES).contains(&topic_len.into()) {
+        return Err(Malformed);
+    }
+    let (topic, data) = rest.split_at_checked(topic_len.into()).ok_or(Malformed)?;
+    Ok((str::from_utf8(topic).map_err(|_| Malformed)?, data))
+}

@@ -1,0 +1,131 @@
+//! Golden vectors of records, messages and Transfer bodies, in `golden_transfer.txt`.
+
+use super::golden::{check, check_body_in, hex, sender};
+use crate::types::NameHash;
+use crate::wire::envelope::{self, HEADER_LEN, MAX_BODY, MAX_DATAGRAM, MIN_DATAGRAM};
+use crate::wire::{
+    Body, Checkpoint, ContentId, Fragment, FragmentSet, Item, Kind, Origin, Request,
+    message_from_bytes, message_to_bytes, parse, record_from_bytes, record_to_bytes,
+};
+use crate::{
+    MAX_MESSAGE_BYTES, MAX_NAME_LEN, MAX_RECORD_BYTES, Record, Service, ServiceStatus, Session,
+};
+
+const FIXTURE: &str = include_str!("golden_transfer.txt");
+
+fn origin() -> Origin {
+    Origin { hash: NameHash::of(&sender().name), session: Session::from_u64(0x5152_5354_5556_5758) }
+}
+
+fn check_items(name: &str, items: Vec<Item>) {
+    check_body_in(FIXTURE, name, &sender(), &Body::Transfer(items));
+}
+
+fn is_valid(items: Vec<Item>) -> bool {
+    let mut datagram = envelope::start();
+    Body::Transfer(items).append_to(&sender(), &mut datagram);
+    parse(Kind::Transfer, &datagram[HEADER_LEN..]).is_ok()
+}
+
+#[test]
+fn record_content() {
+    let tags = [("zone".to_owned(), "eu-1".to_owned())].into();
+    let billing = Service::new("billing", 8080)
+        .version("2.3")
+        .status(ServiceStatus::Draining)
+        .weight(7)
+        .metadata("proto", "grpc");
+    let record = Record::default().with_tags(tags).with_service(billing);
+    let bytes = record_to_bytes(&record);
+    check(FIXTURE, "content", &hex(&bytes));
+    assert_eq!(record_from_bytes(&bytes), Ok(record.clone()));
+    // Later versions may append fields. An unknown status is read as Paused.
+    let mut longer = bytes.clone();
+    longer.push(9);
+    assert_eq!(record_from_bytes(&longer), Ok(record));
+    let status = bytes.iter().rposition(|&byte| byte == 2).expect("draining");
+    longer[status] = 200;
+    let read = record_from_bytes(&longer).expect("a record");
+    assert_eq!(read.services["billing"].status, ServiceStatus::Paused);
+}
+
+#[test]
+fn message_content() {
+    let bytes = message_to_bytes("cache", &[1, 2, 3]);
+    check(FIXTURE, "message content", &hex(&bytes));
+    assert_eq!(message_from_bytes(&bytes), Ok(("cache", &[1, 2, 3][..])));
+    for malformed in [&[][..], &[0, 1], &[2, b'a'], &[1, 0xff], &[129; 200]] {
+        assert!(message_from_bytes(malformed).is_err(), "{malformed:?}");
+    }
+}
+
+#[test]
+fn items() {
+    let message = ContentId::message(origin(), 1);
+    check_items(
+        "transfer: new",
+        Item::broadcast_of(message, &message_to_bytes("cache", &[1, 2, 3])),
+    );
+    let record = ContentId::record(origin(), 300);
+    let last = Fragment::all(record, &[7; 275]).last().expect("it has two");
+    check_items("transfer: requested", vec![Item::Requested(last)]);
+    let request = Request { id: record, received: FragmentSet(0b101) };
+    check_items("transfer: request and ack", vec![Item::Request(request), Item::Ack(300)]);
+    let checkpoint = Checkpoint { name: sender().name, session: origin().session, number: 7 };
+    check_items("transfer: checkpoint", vec![Item::Checkpoint(checkpoint)]);
+}
+
+#[test]
+fn broadcast_has_three_fragments_or_only_the_first() {
+    let id = ContentId::message(origin(), 1);
+    for (len, items) in [(1, 1), (272, 1), (273, 2), (816, 3), (817, 1), (16_385, 1)] {
+        assert_eq!(Item::broadcast_of(id, &vec![0; len]).len(), items, "{len} bytes");
+    }
+}
+
+#[test]
+fn content_beyond_its_limit_is_malformed() {
+    let limits = [
+        (ContentId::record(origin(), 1), MAX_RECORD_BYTES),
+        (ContentId::message(origin(), 1), MAX_MESSAGE_BYTES + 1),
+    ];
+    for (id, limit) in limits {
+        assert!(is_valid(Item::broadcast_of(id, &vec![0; limit])));
+        assert!(!is_valid(Item::broadcast_of(id, &vec![0; limit + 1])));
+    }
+}
+
+#[test]
+fn inconsistent_fragment_is_malformed() {
+    let id = ContentId::message(origin(), 1);
+    for (id, len, index, bytes) in [
+        (id, 0, 0, 0),
+        (id, 272, 1, 0),
+        (id, 300, 0, 271),
+        (id, 300, 1, 29),
+        (ContentId { number: 0, ..id }, 1, 0, 1),
+        (ContentId { number: 1 << 62, ..id }, 1, 0, 1),
+    ] {
+        let fragment = Fragment { id, len, index, bytes: vec![0; bytes].into() };
+        assert!(!is_valid(vec![Item::New(fragment.clone())]), "{fragment:?}");
+    }
+}
+
+#[test]
+fn longest_fragment_fits_the_shortest_datagram() {
+    let mut sender = sender();
+    sender.name = format!("{}@h", "n".repeat(MAX_NAME_LEN - 2)).parse().expect("valid");
+    sender.endpoints.set("[2001:db8::7]:4747".parse().expect("valid"));
+    let items = Item::broadcast_of(ContentId::message(origin(), (1 << 62) - 1), &[0; 16_000]);
+    let mut sections = Vec::new();
+    Body::Transfer(items).append_to(&sender, &mut sections);
+    assert!(sections.len() + MAX_DATAGRAM - MAX_BODY <= MIN_DATAGRAM);
+}
+
+#[test]
+fn record_of_many_tags_is_read() {
+    let tags = (0..2_500).map(|n| (format!("{n:x}"), String::new())).collect();
+    let record = Record::default().with_tags(tags);
+    assert_eq!(record.check(), Ok(()));
+    assert!(record_from_bytes(&record_to_bytes(&record)) == Ok(record), "it is another");
+}

@@ -1,0 +1,119 @@
+//! Records: encoding, limits and edits.
+
+use std::collections::BTreeMap;
+
+use proptest::collection::{btree_map, vec};
+use proptest::prelude::{Just, Strategy, any, prop_oneof, proptest};
+
+use crate::wire::{record_from_bytes, record_to_bytes};
+use crate::{
+    MAX_KEY_BYTES, MAX_RECORD_BYTES, MAX_VALUE_BYTES, Record, RecordEdit, RecordError, Service,
+    ServiceStatus,
+};
+
+fn tag(key: &str, value: &str) -> BTreeMap<String, String> {
+    [(key.to_owned(), value.to_owned())].into()
+}
+
+fn a_map() -> impl Strategy<Value = BTreeMap<String, String>> {
+    btree_map("[a-z0-9_.-]{1,20}", ".{0,40}", 0..6)
+}
+
+fn a_record() -> impl Strategy<Value = Record> {
+    let status = prop_oneof![
+        Just(ServiceStatus::Starting),
+        Just(ServiceStatus::Running),
+        Just(ServiceStatus::Draining),
+        Just(ServiceStatus::Paused),
+    ];
+    let service = ("[a-z]{1,9}", ".{0,9}", any::<(u16, u16)>(), status, a_map()).prop_map(
+        |(name, version, (port, weight), status, metadata)| {
+            let service = Service::new(&name, port).version(&version).status(status).weight(weight);
+            Service { metadata, ..service }
+        },
+    );
+    (a_map(), vec(service, 0..4)).prop_map(|(tags, services)| {
+        services.into_iter().fold(Record::default().with_tags(tags), Record::with_service)
+    })
+}
+
+proptest! {
+    #[test]
+    fn encoded_record_reads_back(record in a_record()) {
+        assert_eq!(record.check(), Ok(()));
+        let bytes = record_to_bytes(&record);
+        assert_eq!(bytes.len(), record.encoded_len());
+        assert_eq!(record_from_bytes(&bytes), Ok(record));
+    }
+
+    #[test]
+    fn random_bytes_respect_record_limits(bytes in vec(any::<u8>(), 0..600)) {
+        if let Ok(record) = record_from_bytes(&bytes) {
+            assert_eq!(record.check(), Ok(()));
+            assert!(record.encoded_len() <= bytes.len());
+        }
+    }
+
+    /// A damaged record is another record or none.
+    #[test]
+    fn damaged_record_respects_limits(
+        record in a_record(),
+        damage in vec((any::<usize>(), any::<u8>()), 1..5),
+    ) {
+        let mut bytes = record_to_bytes(&record);
+        for (at, mask) in damage {
+            let at = at % bytes.len();
+            bytes[at] ^= mask;
+        }
+        if let Ok(record) = record_from_bytes(&bytes) {
+            assert_eq!(record.check(), Ok(()));
+        }
+    }
+}
+
+#[test]
+fn limit_errors_name_the_cause() {
+    let check = |record: Record| record.check().expect_err("too much").to_string();
+    let tags = |map| Record::default().with_tags(map);
+    let service = |service: Service| Record::default().with_service(service);
+    let long = "k".repeat(MAX_KEY_BYTES + 1);
+    assert!(check(tags(tag("", "x"))).contains("a tag may not be empty"));
+    assert!(check(tags(tag(&long, "x"))).contains("128 bytes, this one has 129"));
+    assert!(check(tags(tag("a=b", "x"))).contains("\"a=b\" is no tag: '='"));
+    let value = "v".repeat(MAX_VALUE_BYTES + 1);
+    assert!(check(tags(tag("a", &value))).contains("a value may have 4096 bytes"));
+    assert!(
+        check(service(Service::new("b c", 1))).contains("\"b c\" is no name of a service: ' '")
+    );
+    let version = Service::new("b", 1).version(&"1".repeat(129));
+    assert!(check(service(version)).contains("version of a service"));
+    assert!(check(service(Service::new("b", 1).metadata("x\n", ""))).contains("metadata key"));
+
+    let many = (0..5).map(|n| (n.to_string(), "v".repeat(4_000))).collect();
+    let error = Record::default().edited(RecordEdit::SetTags(many)).expect_err("too long");
+    assert!(matches!(error, RecordError::TooLarge { bytes } if bytes > 20_000), "{error}");
+    assert!(error.to_string().contains(&MAX_RECORD_BYTES.to_string()));
+}
+
+#[test]
+fn edits_change_only_named_entries() {
+    let record = Record::default().with_tags(tag("a", "1"));
+    let edited = |edit| record.edited(edit);
+    assert_eq!(edited(RecordEdit::MergeTags(tag("b", "2"))).expect("fine").tags.len(), 2);
+    assert_eq!(edited(RecordEdit::SetTags(tag("b", "2"))).expect("fine").tags, tag("b", "2"));
+    let gone = edited(RecordEdit::RemoveTags(vec!["a".to_owned(), "z".to_owned()]));
+    assert!(gone.expect("fine").is_empty());
+    let with = edited(RecordEdit::Register(Service::new("b", 1))).expect("fine");
+    let again = RecordEdit::Register(Service::new("b", 2));
+    assert_eq!(with.edited(again), Err(RecordError::AlreadyRegistered("b".to_owned())));
+    let put = with.edited(RecordEdit::Put(Service::new("b", 2))).expect("fine");
+    assert_eq!((put.services["b"].port, put.tags.len()), (2, 1));
+    let status = RecordEdit::SetStatus { name: "b".to_owned(), status: ServiceStatus::Paused };
+    assert_eq!(
+        put.edited(status.clone()).expect("fine").services["b"].status,
+        ServiceStatus::Paused
+    );
+    assert_eq!(record.edited(status), Err(RecordError::NotRegistered("b".to_owned())));
+    assert_eq!(put.edited(RecordEdit::Deregister("b".to_owned())), Ok(record.clone()));
+    assert!("up".parse::<ServiceStatus>().is_err());
+}

@@ -1,0 +1,179 @@
+//! Readers get `Missed` whenever their node cannot show that it has every message, and not otherwise.
+
+use chisme_sim::{Cluster, few_seeds, millis, secs};
+
+use super::fixtures::{read_since, settled, stream, texts};
+
+/// Lets a node leave, and starts its next process.
+fn restart_gracefully(cluster: &mut Cluster, label: &str) {
+    cluster.leave(label);
+    cluster.expect_within(secs(2), "it has left", |cluster| !cluster.is_running(label));
+    cluster.run_for(millis(200));
+    cluster.start(label);
+    cluster.expect_complete_within(secs(10));
+}
+
+#[test]
+fn graceful_restarts_cause_no_missed() {
+    for nodes in [2, 3, 16] {
+        for seed in few_seeds(2, 20) {
+            let mut cluster = settled(nodes, seed);
+            for round in 0..20 {
+                let label = format!("n{}", 1 + round % (nodes - 1));
+                stream(&mut cluster, &["n0", &label], 20, millis(500));
+                restart_gracefully(&mut cluster, &label);
+            }
+            cluster.run_for(secs(20));
+            assert_eq!(texts(&cluster, "n0").len(), 200, "{nodes} nodes, seed {seed}");
+            assert_eq!(cluster.missed(), 0, "{nodes} nodes, seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn join_causes_at_most_two_missed() {
+    for seed in few_seeds(2, 10) {
+        let mut cluster = settled(64, seed);
+        for label in cluster.running() {
+            cluster.publish(&label, "cache", "old");
+        }
+        cluster.run_for(secs(5));
+        let since = cluster.now();
+        cluster.start("new");
+        cluster.run_for(secs(60));
+        assert_eq!(read_since(&cluster, "new", since), ["missed", "missed"], "seed {seed}");
+    }
+}
+
+#[test]
+fn reader_that_is_cut_off_gets_missed_at_once() {
+    for seed in few_seeds(2, 10) {
+        let mut cluster = settled(3, seed);
+        let since = cluster.now();
+        cluster.isolate("n2");
+        cluster.run_for(secs(4));
+        assert_eq!(read_since(&cluster, "n2", since), ["missed"], "seed {seed}");
+    }
+}
+
+#[test]
+fn reader_gets_missed_if_all_holders_have_restarted() {
+    for seed in few_seeds(3, 20) {
+        let mut cluster = settled(3, seed);
+        cluster.isolate("n2");
+        cluster.run_for(secs(20));
+        let since = cluster.now();
+        cluster.publish("n1", "limits", "k1");
+        cluster.run_for(secs(1));
+        cluster.restart("n0");
+        cluster.restart("n1");
+        cluster.run_for(secs(10));
+        cluster.heal();
+        cluster.expect_complete_within(secs(30));
+        assert_eq!(read_since(&cluster, "n2", since)[0], "missed", "seed {seed}");
+    }
+}
+
+#[test]
+fn reader_that_was_left_alone_gets_missed() {
+    for seed in few_seeds(3, 20) {
+        let mut cluster = settled(3, seed);
+        cluster.leave("n0");
+        cluster.leave("n1");
+        cluster.run_for(secs(1));
+        cluster.isolate("n2");
+        cluster.start("n0");
+        cluster.start("n1");
+        cluster.run_for(secs(2));
+        let since = cluster.now();
+        cluster.publish("n1", "cache", "k1");
+        cluster.run_for(secs(1));
+        cluster.restart("n0");
+        cluster.restart("n1");
+        cluster.heal();
+        cluster.expect_complete_within(secs(60));
+        assert_eq!(read_since(&cluster, "n2", since)[0], "missed", "seed {seed}");
+    }
+}
+
+#[test]
+fn reader_that_joins_late_gets_missed() {
+    for seed in few_seeds(2, 10) {
+        let mut cluster = settled(3, seed);
+        cluster.isolate("n2");
+        cluster.restart("n2");
+        cluster.run_for(secs(2));
+        let since = cluster.now();
+        cluster.publish("n1", "cache", "user:42");
+        cluster.run_for(secs(600));
+        cluster.heal();
+        cluster.expect_complete_within(secs(60));
+        assert_eq!(read_since(&cluster, "n2", since)[0], "missed", "seed {seed}");
+    }
+}
+
+#[test]
+fn reader_that_missed_the_whole_life_of_a_job_gets_its_message() {
+    for seed in few_seeds(3, 20) {
+        let mut cluster = settled(8, seed);
+        cluster.setup("job");
+        cluster.isolate("n5");
+        cluster.start("job");
+        cluster.run_for(millis(300));
+        cluster.publish("job", "cache", "k1");
+        cluster.run_for(millis(300));
+        cluster.leave("job");
+        cluster.run_for(millis(700));
+        cluster.heal();
+        cluster.run_for(secs(15));
+        assert_eq!(texts(&cluster, "n5"), ["k1"], "seed {seed}");
+    }
+}
+
+#[test]
+fn gap_that_nobody_fills_becomes_missed_before_later_messages() {
+    for seed in few_seeds(2, 10) {
+        let mut cluster = settled(4, seed);
+        let since = cluster.now();
+        cluster.isolate("n3");
+        // More than the 1 MiB that members keep.
+        for _ in 0..45 {
+            for _ in 0..40 {
+                cluster.publish("n1", "cache", &"x".repeat(600));
+            }
+            cluster.run_for(millis(40));
+        }
+        cluster.heal();
+        cluster.run_for(secs(2));
+        cluster.publish("n1", "cache", "last");
+        cluster.run_for(secs(10));
+        let read = read_since(&cluster, "n3", since);
+        assert_eq!((&*read[0], &*read[read.len() - 1]), ("missed", "last"), "seed {seed}");
+    }
+}
+
+#[test]
+fn order_holds_across_a_new_session_of_the_sender() {
+    for seed in few_seeds(3, 20) {
+        let mut cluster = settled(3, seed);
+        // The cluster remembers a session from the future, so the next process has to take a new one when it joins.
+        cluster.setup("job").clock_offset = 3_600;
+        cluster.start("job");
+        cluster.run_for(secs(1));
+        cluster.leave("job");
+        cluster.run_for(secs(1));
+        cluster.setup("job").clock_offset = 0;
+        cluster.setup("job").seeds = Some(Vec::new());
+        cluster.isolate("job");
+        cluster.start("job");
+        cluster.run_for(secs(100));
+        let since = cluster.now();
+        cluster.publish("job", "cache", "first");
+        cluster.heal();
+        cluster.connect("job", &["n0"]);
+        cluster.run_for(millis(100));
+        cluster.publish("job", "cache", "second");
+        cluster.run_for(secs(10));
+        assert_eq!(read_since(&cluster, "n1", since), ["missed", "second"], "seed {seed}");
+    }
+}

@@ -1,0 +1,111 @@
+//! `publish` follows the state of the node: joining, first, joined or cut off.
+
+use chisme_proto::{NodeState, PublishError, RequestId};
+use chisme_sim::{Cluster, few_seeds, millis, secs};
+
+use super::fixtures::{settled, texts};
+
+fn answer(cluster: &Cluster, label: &str, request: RequestId) -> Option<Result<(), PublishError>> {
+    let mut answers = cluster.log(label).published.iter();
+    answers.find(|(answered, _)| *answered == request).map(|(_, result)| *result)
+}
+
+/// Publishes a message, and waits for the answer.
+fn publish(cluster: &mut Cluster, label: &str) -> Result<(), PublishError> {
+    let request = cluster.publish(label, "cache", "text");
+    cluster
+        .expect_within(secs(6), "an answer", |cluster| answer(cluster, label, request).is_some());
+    answer(cluster, label, request).expect("it is there")
+}
+
+fn state(cluster: &Cluster, label: &str) -> NodeState {
+    cluster.health_of(label).state
+}
+
+#[test]
+fn first_node_delivers_to_its_own_readers() {
+    for seeds in [vec![], vec!["n0".to_owned()]] {
+        let mut cluster = Cluster::new(1);
+        cluster.setup("n0").seeds = Some(seeds);
+        cluster.start("n0");
+        assert_eq!(publish(&mut cluster, "n0"), Ok(()));
+        assert_eq!(state(&cluster, "n0"), NodeState::First);
+        assert_eq!(texts(&cluster, "n0"), ["text"]);
+    }
+}
+
+#[test]
+fn node_whose_seed_is_silent_stays_joining() {
+    let mut cluster = Cluster::new(1);
+    cluster.setup("n0");
+    cluster.start("n1");
+    cluster.run_for(secs(600));
+    assert_eq!(publish(&mut cluster, "n1"), Err(PublishError::NotJoined));
+    assert!(texts(&cluster, "n1").is_empty());
+}
+
+#[test]
+fn publish_waits_for_the_join() {
+    for seed in few_seeds(3, 20) {
+        let mut cluster = settled(3, seed);
+        cluster.start("new");
+        assert_eq!(publish(&mut cluster, "new"), Ok(()));
+        cluster.run_for(secs(2));
+        for label in cluster.running() {
+            assert_eq!(texts(&cluster, &label), ["text"], "{label}, seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn publish_fails_if_nobody_gets_the_message() {
+    for seed in few_seeds(3, 20) {
+        let mut cluster = settled(3, seed);
+        cluster.isolate("n2");
+        assert_eq!(publish(&mut cluster, "n2"), Err(PublishError::NotConfirmed));
+        cluster.run_for(secs(60));
+        assert_eq!(publish(&mut cluster, "n2"), Err(PublishError::CutOff));
+        cluster.heal();
+        cluster.expect_complete_within(secs(10));
+        assert_eq!(publish(&mut cluster, "n2"), Ok(()));
+    }
+}
+
+#[test]
+fn node_whose_peers_have_ended_is_not_cut_off() {
+    for seed in few_seeds(3, 20) {
+        let mut cluster = settled(3, seed);
+        cluster.network().port_unreachable = true;
+        cluster.leave("n0");
+        cluster.run_for(secs(2));
+        cluster.crash("n1");
+        cluster.run_for(secs(60));
+        assert_eq!(state(&cluster, "n2"), NodeState::Joined, "seed {seed}");
+        assert_eq!(publish(&mut cluster, "n2"), Ok(()));
+    }
+}
+
+#[test]
+fn restarted_node_without_seeds_waits_for_its_former_peers() {
+    let mut cluster = settled(3, 1);
+    cluster.setup("n0").seeds = Some(Vec::new());
+    cluster.isolate("n0");
+    cluster.restart("n0");
+    assert_eq!(publish(&mut cluster, "n0"), Err(PublishError::NotJoined));
+    cluster.run_for(secs(80));
+    assert_eq!(state(&cluster, "n0"), NodeState::Joining);
+    cluster.run_for(secs(6));
+    assert_eq!(state(&cluster, "n0"), NodeState::First);
+}
+
+#[test]
+fn leaving_node_answers_every_message() {
+    let mut cluster = settled(3, 1);
+    cluster.isolate("n2");
+    let sent = cluster.publish("n2", "cache", "sent");
+    cluster.leave("n2");
+    let late = cluster.publish("n2", "cache", "late");
+    cluster.run_for(millis(1));
+    assert_eq!(answer(&cluster, "n2", sent), Some(Err(PublishError::NotConfirmed)));
+    assert_eq!(answer(&cluster, "n2", late), Some(Err(PublishError::Stopped)));
+}

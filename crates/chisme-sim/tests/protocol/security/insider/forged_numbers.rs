@@ -1,0 +1,106 @@
+//! A faulty member makes up record versions and message numbers of `n1`. Within 30 s all is right again.
+
+use chisme_proto::{Received, RecordEdit};
+use chisme_sim::{Cluster, few_seeds, millis, secs};
+use sha2::{Digest as _, Sha256};
+
+use super::forger::{BODY, Forger, TRANSFER, cluster_with_forger, section};
+
+const NEW: u8 = 0;
+const REQUESTED: u8 = 1;
+const CHECKPOINT: u8 = 4;
+const RECORD: u8 = 0;
+const MESSAGE: u8 = 1;
+
+fn varint(number: u64) -> Vec<u8> {
+    [&[253][..], &number.to_le_bytes()].concat()
+}
+
+/// Returns an item with the only fragment of a record or message of `n1`.
+fn fragment(item: u8, session: u64, kind: u8, number: u64, content: &[u8]) -> Vec<u8> {
+    let len = u8::try_from(content.len()).expect("short");
+    let hash = Sha256::digest("n1@sim");
+    [
+        &[item],
+        &hash[..16],
+        &session.to_be_bytes(),
+        &[kind],
+        &varint(number),
+        &[len, 0, len],
+        content,
+    ]
+    .concat()
+}
+
+fn checkpoint(session: u64, number: u64) -> Vec<u8> {
+    [&[CHECKPOINT, 6][..], b"n1@sim", &session.to_be_bytes(), &varint(number)].concat()
+}
+
+/// Sends one item to `n2` alone. The forger's own process is gone afterwards.
+fn forge(cluster: &mut Cluster, forger: &mut Forger, item: &[u8]) {
+    let body = [forger.sender.clone(), section(BODY, &[&[1], item].concat())].concat();
+    let forged = forger.seal(TRANSFER, &cluster.session("n2").to_u64().to_be_bytes(), &body);
+    cluster.inject(forger.from, "n2", &forged);
+    cluster.run_for(millis(1));
+    cluster.crash("mad");
+}
+
+#[test]
+fn forged_message_number_mutes_nobody() {
+    const HOUR: u64 = 3_600_000 << 22;
+    for seed in few_seeds(1, 5) {
+        for attack in 0..6 {
+            let (mut cluster, mut forger, _) = cluster_with_forger(seed);
+            let session = cluster.session("n1").to_u64();
+            let item = match attack {
+                0 => fragment(NEW, session, MESSAGE, 2, b"\x01tforged"),
+                1 => fragment(NEW, session, MESSAGE, 1 << 19, b"\x01tforged"),
+                2 => fragment(REQUESTED, session, MESSAGE, 2, b"\x01tforged"),
+                3 => fragment(NEW, session + HOUR, MESSAGE, 1, b"\x01tforged"),
+                4 => checkpoint(session, (1 << 62) - 1),
+                _ => checkpoint(session + HOUR, 5),
+            };
+            forge(&mut cluster, &mut forger, &item);
+            for _ in 0..30 {
+                cluster.run_for(secs(1));
+                cluster.publish("n1", "cache", "steady");
+            }
+            cluster.publish("n1", "cache", "last");
+            cluster.run_for(secs(1));
+            cluster.assert_complete();
+            for label in cluster.running() {
+                let (_, last) =
+                    cluster.received_by(&label).last().expect("it has received something");
+                let is_last =
+                    matches!(last, Received::Message(message) if message.text() == "last");
+                assert!(is_last, "attack {attack}, seed {seed}: {label} has {last:?}");
+            }
+            cluster.assert_delivered(secs(1));
+        }
+    }
+}
+
+#[test]
+fn forged_record_version_does_not_last() {
+    // One tag, and no services.
+    const FORGED: &[u8] = b"\x01\x04port\x05false\x00";
+    for seed in few_seeds(2, 10) {
+        for (item, version) in [(NEW, 2), (NEW, 1 << 61), (REQUESTED, 2), (REQUESTED, 1 << 61)] {
+            let (mut cluster, mut forger, _) = cluster_with_forger(seed);
+            let tags = [("port".to_owned(), "true".to_owned())].into();
+            cluster.edit_record("n1", RecordEdit::SetTags(tags));
+            cluster.run_for(secs(40));
+            let item = fragment(item, cluster.session("n1").to_u64(), RECORD, version, FORGED);
+            forge(&mut cluster, &mut forger, &item);
+            assert_eq!(cluster.known_of("n2", "n1").tags["port"], "false", "the attack works");
+            cluster.run_for(secs(30));
+            for label in ["n0", "n2", "n3", "n4"] {
+                assert_eq!(
+                    cluster.known_of(label, "n1").tags["port"],
+                    "true",
+                    "{label}, seed {seed}"
+                );
+            }
+        }
+    }
+}

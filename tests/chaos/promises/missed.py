@@ -1,0 +1,139 @@
+"""Promises about when a reader gets `missed`, and when it does not."""
+
+from collections.abc import Iterator
+
+from history.entries import (
+    CACHE,
+    EVENTS,
+    Fault,
+    Frozen,
+    LinksChanged,
+    MemberEvent,
+    Process,
+    Reader,
+    ReaderEntry,
+    Snapshot,
+    Thawed,
+)
+from history.index import NEVER, History
+from promises.promise import Cases, Guide, Held, Kind, Quote, Violation, promise
+
+# How far apart two readers of one agent may see the same moment, in seconds. It includes the
+# 500 ms within which several `missed` become one (PROTOCOL.md, Records and messages).
+EVENT_DELAY = 1.5
+# How long a join may cause `missed` (PROTOCOL.md, Records and messages, rule 5).
+JOIN_SECONDS = 5
+# After so long, each side of a partition has called the other side down, or is cut off.
+PARTITION_DETECTION_SECONDS = 15
+
+PARTITION = Quote(
+    Guide.LIBRARY,
+    "The reader gets `Missed` when its node finds itself cut off or calls a member down, and again"
+    " when the partition heals.",
+)
+REASONS = Quote(
+    Guide.LIBRARY,
+    "It comes when the node joins, is cut off, returns or was frozen, when a member is down or"
+    " comes back,",
+)
+
+
+@promise(Kind.TIMING, PARTITION, REASONS)
+def missed_when_in_doubt(history: History) -> Cases:
+    """`missed` accompanies the events `cut_off`, `reconnected`, `down`, and `up` after `down`."""
+    for node in history.nodes:
+        missed = history.missed_at(Reader(node, CACHE))
+        for event in _doubts(history, node):
+            deadline = _deadline(history, node, event.time)
+            if any(event.time - EVENT_DELAY <= time <= deadline for time in missed):
+                yield Held()
+            elif history.stopped(Process(node, event.run)) > deadline:
+                detail = f"n{node} reports {event.kind}, and its reader gets no missed"
+                yield Violation(event.time, f"no missed after {event.kind}", detail)
+
+
+@promise(Kind.TIMING, PARTITION)
+def partition_causes_missed(history: History) -> Cases:
+    """Each reader gets `missed` during a long partition and after it, whatever the events say."""
+    for round_ in history.single_fault_rounds(Fault.PARTITION):
+        began, healed = history.during(round_, LinksChanged)
+        if healed.time - began.time < PARTITION_DETECTION_SECONDS:
+            continue
+        for node in history.nodes:
+            missed = history.missed_at(Reader(node, CACHE))
+            detail = f"the reader of n{node} got no missed"
+            if not any(began.time <= time < healed.time for time in missed):
+                yield Violation(began.time, "during the partition", detail)
+            elif not any(healed.time - EVENT_DELAY <= time <= round_.end for time in missed):
+                yield Violation(healed.time, "after the partition", detail)
+            else:
+                yield Held()
+
+
+@promise(
+    Kind.TIMING,
+    REASONS,
+    Quote(
+        Guide.LIBRARY,
+        "A graceful restart of another member causes none, unless it leaves this node alone in a"
+        " cluster of three or more.",
+    ),
+)
+def no_needless_missed(history: History) -> Cases:
+    """Without a fault, or with graceful restarts only, a reader gets `missed` only for a join."""
+    for round_ in history.rounds:
+        if not {Fault.LEAVE}.issuperset(round_.faults):
+            continue
+        for node in history.nodes:
+            needless = []
+            for time in history.missed_at(Reader(node, CACHE)):
+                if round_.contains(time) and _is_settled_member(history, node, time):
+                    needless.append(time)
+            if needless:
+                detail = f"the reader of n{node} got {len(needless)} missed"
+                yield Violation(needless[0], f"during {round_.describe()}", detail)
+            else:
+                yield Held()
+
+
+def _doubts(history: History, node: int) -> Iterator[MemberEvent]:
+    """Yields the events after which the node cannot show that it has every message."""
+    for entries in history.seen_by_run(Reader(node, EVENTS)):
+        down = set()
+        for entry in entries:
+            match entry:
+                case MemberEvent(kind="cut_off" | "reconnected"):
+                    yield entry
+                case MemberEvent(kind="down"):
+                    down.add(entry.peer)
+                    yield entry
+                case MemberEvent(kind="up") if entry.peer in down:
+                    down.remove(entry.peer)
+                    yield entry
+
+
+def _deadline(history: History, node: int, time: float) -> float:
+    """Returns when the `missed` for an event is due. A frozen agent sends it when it continues."""
+    deadline = time + EVENT_DELAY
+    thaws = [entry.time for entry in history.all(Thawed) if entry.node == node]
+    for frozen in history.all(Frozen):
+        if frozen.node == node and frozen.time <= deadline:
+            thawed = next((thaw for thaw in thaws if thaw >= frozen.time), NEVER)
+            deadline = max(deadline, thawed + EVENT_DELAY)
+    return deadline
+
+
+def _is_settled_member(history: History, node: int, time: float) -> bool:
+    """Returns whether the node's agent runs, and has had peers for longer than a join takes."""
+    since = time - JOIN_SECONDS - EVENT_DELAY
+    process = history.process_at(node, time)
+    if history.started(process) > since or history.stopped(process) < time:
+        return False
+    if not history.peers_at(node, since):
+        return False
+    events = history.seen_by(Reader(node, EVENTS))
+    return not any(since <= entry.time <= time and _is_alone(entry) for entry in events)
+
+
+def _is_alone(entry: ReaderEntry) -> bool:
+    return isinstance(entry, Snapshot | MemberEvent) and entry.members_up == 1

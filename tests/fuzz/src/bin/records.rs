@@ -1,7 +1,0 @@
-//! A datagram about tags and services from a member.
-#![no_main]
-
-use chisme_fuzz::Member;
-use libfuzzer_sys::fuzz_target;
-
-fuzz_target!(|bytes: &[u8]| Member::start().hear(0, 0x60, bytes));

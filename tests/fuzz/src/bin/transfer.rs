@@ -1,0 +1,7 @@
+//! A datagram with records and messages from a member.
+#![no_main]
+
+use chisme_fuzz::Member;
+use libfuzzer_sys::fuzz_target;
+
+fuzz_target!(|bytes: &[u8]| Member::start().hear(0, chisme_proto::Kind::Transfer as u8, bytes));
