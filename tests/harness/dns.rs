@@ -123,6 +123,7 @@ impl Dns {
             }
             let table = std::fs::read_to_string(format!("/proc/{}/net/udp", process.id()));
             table.is_ok_and(|table| table.contains(&format!(":{port} ")))
+                && catches_hangup(process.id())
         });
     }
 
@@ -141,6 +142,13 @@ impl Drop for Dns {
     fn drop(&mut self) {
         self.stop();
     }
+}
+
+/// Returns whether a process has a handler for SIGHUP. dnsmasq listens before it has one, and the signal would end it.
+fn catches_hangup(process: u32) -> bool {
+    let status = std::fs::read_to_string(format!("/proc/{process}/status")).unwrap_or_default();
+    let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:"));
+    caught.is_some_and(|mask| u64::from_str_radix(mask.trim(), 16).is_ok_and(|mask| mask & 1 == 1))
 }
 
 /// Returns whether the server answers a query for the NS records of the root.

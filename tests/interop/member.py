@@ -39,7 +39,7 @@ PING, ACK, PING_REQ, INDIRECT_PING, INDIRECT_ACK, FORWARDED_ACK, GOSSIP = range(
 TO, FROM = range(2)
 RELAYED = SWIM, PROBE, PROBE_ACK
 # Items of a Transfer, and kinds of content.
-NEW, REQUESTED, REQUEST, MESSAGE_ACK, CHECKPOINT = range(5)
+NEW, REQUESTED, REQUEST, MESSAGE_ACK, CHECKPOINT, OFFER = range(6)
 RECORD, MESSAGE = range(2)
 
 ALIVE, SUSPECT, DOWN, FORGOTTEN, LEFT = range(5)
@@ -273,6 +273,8 @@ class Reader:
             return variant, self.number(62)
         if variant == CHECKPOINT:
             return variant, (self.name(), self.u64(), self.number(62))
+        if variant == OFFER:
+            return variant, self.id()
         raise ValueError("bad item")
 
     def tags(self):
@@ -509,7 +511,10 @@ class Transfers:
     def broadcast(self, members, content_id, content):
         count = fragment_count(len(content))
         for member in members:
-            for index in range(count if count <= 3 else 1):
+            if count > 3:
+                self.send(member, OFFER, content_id.encode())
+                continue
+            for index in range(count):
                 self.send_fragment(member, NEW, content_id, content, index)
 
     def publish(self, others):
@@ -544,7 +549,9 @@ class Transfers:
     def receive(self, peer, items):
         for variant, fields in items:
             if variant in (NEW, REQUESTED):
-                self.on_fragment(peer, variant, *fields)
+                self.on_fragment(peer, *fields)
+            elif variant == OFFER:
+                self.on_offer(peer, fields)
             elif variant == REQUEST:
                 self.on_request(peer, *fields)
             elif variant == MESSAGE_ACK:
@@ -591,7 +598,16 @@ class Transfers:
             if not arrived >> index & 1:
                 self.send_fragment(peer, REQUESTED, content_id, content, index)
 
-    def on_fragment(self, peer, variant, content_id, length, index, data):
+    def on_offer(self, peer, content_id):
+        owner = self.learn(peer, content_id)
+        if not owner or content_id.kind == RECORD and content_id.number <= owner.published.version:
+            return
+        if content_id not in self.kept:
+            self.request(peer, content_id)
+        elif peer.name == owner.name:
+            self.send(peer, MESSAGE_ACK, varint(content_id.number))
+
+    def on_fragment(self, peer, content_id, length, index, data):
         owner = self.learn(peer, content_id)
         if not owner or content_id.kind == RECORD and content_id.number <= owner.published.version:
             return
@@ -603,8 +619,6 @@ class Transfers:
                 self.on_content(owner, content_id, b"".join(fragments[n] for n in range(count)))
             else:
                 remember(self.incomplete, content_id, fragments)
-                if variant == NEW and count > 3:
-                    self.request(peer, content_id)
         if content_id in self.kept and peer.name == owner.name:
             self.send(peer, MESSAGE_ACK, varint(content_id.number))
 

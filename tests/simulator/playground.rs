@@ -426,12 +426,13 @@ fn playground_adds_faults_to_those_of_a_scenario() {
     all.set("loss", "30");
     all.set("latency", "50");
     all.page.expect("Network: 30 % loss, 50 ms latency");
-    // The network acts on all clusters, so some nodes are suspected although they run.
-    let suspicions = "[...document.querySelectorAll('#runs dd')][2].innerText !== '0'";
-    until("some nodes are suspected", || all.is(suspicions));
     // 2 % and 28.57 % of the rest are 30 %.
     let added = "JSON.parse(decodeURIComponent(location.hash.slice(1))).faults[0].is.loss";
     assert_eq!(all.page.ask(added), 0.285_714);
+    // The network acts on all clusters, so some nodes are suspected although they run.
+    all.set("loss", "50");
+    let suspicions = "[...document.querySelectorAll('#runs dd')][2].innerText !== '0'";
+    until("some nodes are suspected", || all.is(suspicions));
     all.finish();
 }
 

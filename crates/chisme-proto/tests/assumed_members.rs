@@ -37,7 +37,8 @@ fn assumed_members_are_up_without_updates() {
     let mut node = node();
     let outputs = assume(&mut node, &[member(2, 20), member(3, 30)]);
     let up = |output: &Output| matches!(output, Output::Event(Event::Up(_)));
-    assert!(outputs.len() == 2 && outputs.iter().all(up), "{outputs:?}");
+    assert_eq!(outputs.iter().filter(|output| up(output)).count(), 2, "{outputs:?}");
+    assert!(!outputs.iter().any(|output| matches!(output, Output::Transmit { .. })));
     // By then the node would have sent updates.
     node.handle_input(Input::Timeout, NOW + std::time::Duration::from_millis(250));
     let sent = std::iter::from_fn(|| node.poll_output())

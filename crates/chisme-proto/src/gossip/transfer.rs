@@ -40,7 +40,7 @@ struct Fetch {
     /// Empty until the first fragment tells its length.
     buffer: Vec<u8>,
     received: FragmentSet,
-    /// Whether the broadcast has brought a fragment, so that this node forwards the content.
+    /// Whether the broadcast has brought a fragment or an offer, so that this node forwards the content.
     spread: Spread,
     /// The member that has told this node of it.
     source: Id,
@@ -73,8 +73,17 @@ impl Transfer {
     }
 
     /// Requests a record or message that `source` knows of, unless that is under way.
-    pub(crate) fn fetch(&mut self, id: ContentId, source: Id, cx: &mut Context<'_>) {
-        if self.fetches.contains_key(&id) {
+    pub(crate) fn fetch(
+        &mut self,
+        id: ContentId,
+        source: Id,
+        spread: Spread,
+        cx: &mut Context<'_>,
+    ) {
+        if let Some(fetch) = self.fetches.get_mut(&id) {
+            if spread == Spread::Yes {
+                fetch.spread = Spread::Yes;
+            }
             return;
         }
         if self.fetches.len() >= MAX_FETCHES {
@@ -84,7 +93,7 @@ impl Transfer {
         let fetch = Fetch {
             buffer: Vec::new(),
             received: FragmentSet::NONE,
-            spread: Spread::No,
+            spread,
             source,
             request_at: cx.now,
             tries: 0,
@@ -114,11 +123,8 @@ impl Transfer {
             self.end(&id);
             return Some(Content { bytes: fragment.bytes.into(), spread });
         }
-        self.fetch(id, from, cx);
+        self.fetch(id, from, spread, cx);
         let fetch = self.fetches.get_mut(&id)?;
-        if spread == Spread::Yes {
-            fetch.spread = Spread::Yes;
-        }
         let len = usize::from(fragment.len);
         if fetch.buffer.len() != len {
             let partial_bytes = self.partial_bytes - fetch.buffer.len() + len;
@@ -137,10 +143,8 @@ impl Transfer {
         fetch.received.insert(fragment.index);
         fetch.source = from;
         fetch.tries = 0;
-        if spread == Spread::No || fragment.is_broadcast_whole() {
-            // The other fragments are on their way.
-            fetch.request_at = cx.now + RETRY_INTERVAL;
-        }
+        // The other fragments are on their way.
+        fetch.request_at = cx.now + RETRY_INTERVAL;
         if !fetch.received.is_complete(fragment.len) {
             return None;
         }

@@ -39,6 +39,10 @@ impl Node {
                     self.handle_fragment(fragment, from, Spread::No);
                     self.acknowledge(&id, origin, &mut replies);
                 }
+                Item::Offer(id) => {
+                    self.fetch(id, from, Spread::Yes);
+                    self.acknowledge(&id, origin, &mut replies);
+                }
                 Item::Request(request) => self.answer_request(&request, &mut replies),
                 Item::Ack(number) => {
                     self.run(|components, cx| components.pubsub.acknowledged(number, from, cx));
@@ -62,11 +66,7 @@ impl Node {
             return self.abandon_session();
         }
         if progress.version > 0 {
-            self.run(|components, cx| {
-                if is_needed(&record, &components.pubsub, cx) {
-                    components.transfer.fetch(record, from, cx);
-                }
-            });
+            self.fetch(record, from, Spread::No);
         }
         if progress.checkpoint > 0 {
             let name = update.name.clone();
@@ -89,6 +89,14 @@ impl Node {
     fn abandon_session(&mut self) {
         tracing::warn!("a member has made up a record version or message number of this node");
         self.start_session_above(self.local.session);
+    }
+
+    fn fetch(&mut self, id: ContentId, from: Id, spread: Spread) {
+        self.run(|components, cx| {
+            if is_needed(&id, &components.pubsub, cx) {
+                components.transfer.fetch(id, from, spread, cx);
+            }
+        });
     }
 
     fn handle_fragment(&mut self, fragment: Fragment, from: Id, spread: Spread) {

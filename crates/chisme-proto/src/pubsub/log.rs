@@ -8,7 +8,7 @@ use crate::wire::{ContentId, Origin};
 use crate::{Instant, Usage};
 
 /// How long messages are kept, and how many bytes of them.
-pub(super) const MESSAGE_RETENTION: Duration = Duration::from_secs(60);
+const MESSAGE_RETENTION: Duration = Duration::from_secs(60);
 const MAX_LOG_BYTES: usize = 1024 * 1024;
 
 /// What each message takes besides its bytes.

@@ -2,13 +2,16 @@
 
 use std::time::Duration;
 
-use super::log::MESSAGE_RETENTION;
 use crate::context::{Context, Timer};
 use crate::membership::{RESTART_WINDOW, StatusChange};
 use crate::{Instant, MemberState, Output, Received};
 
 /// The doubts within this time after a `Missed` become one further `Missed`, unless a message comes between them.
 const COALESCE_PERIOD: Duration = Duration::from_millis(500);
+
+/// An unknown member that has run for longer is not just joining: it comes from another cluster, or from the other side of a
+/// partition that began before this node joined (`reader_that_joined_during_a_partition_gets_missed`).
+const STRANGER_AGE_THRESHOLD: Duration = Duration::from_secs(5);
 
 /// Why messages may be missing.
 #[derive(Clone, Copy, Debug)]
@@ -66,10 +69,12 @@ impl Missed {
         if cx.members.up() == 1 && !self.is_restart_of_only_peer(change, cx) {
             return Some(Doubt::Joined);
         }
-        // A process that has run for so long comes from a cluster that had formed apart from this one.
+        if change.previous_state.is_some() {
+            return None;
+        }
         let started = change.id.session.unix_millis();
         let age = Duration::from_millis(cx.local.clock.unix_millis(cx.now).saturating_sub(started));
-        (age > MESSAGE_RETENTION).then_some(Doubt::MemberReturned)
+        (age > STRANGER_AGE_THRESHOLD).then_some(Doubt::MemberReturned)
     }
 
     /// Returns whether the only peer has left and is back at once. Then nobody can have confirmed a message meanwhile.

@@ -85,10 +85,15 @@ impl Streams {
 impl PubSub {
     /// Returns whether this node still needs a message of another member.
     pub(crate) fn needs(&self, id: &ContentId, cx: &Context<'_>) -> bool {
+        let sender = cx.members.find(id.origin.hash);
+        if sender.is_some_and(|sender| sender.is_up() && sender.id().session < id.origin.session) {
+            // The end of the earlier session comes first: its last number, or `Missed`.
+            return false;
+        }
         match self.streams.all.get(&id.origin) {
             Some(stream) => id.number >= stream.next && self.log.get(id).is_none(),
             // Readers need the name. The checkpoint will bring it.
-            None => cx.members.find(id.origin.hash).is_some(),
+            None => sender.is_some(),
         }
     }
 

@@ -50,7 +50,7 @@ impl Cluster {
         &self.world.hosts[self.index(label)]
     }
 
-    pub(super) fn process(&self, label: &str) -> &Process {
+    pub(crate) fn process(&self, label: &str) -> &Process {
         let process = self.host(label).process.as_ref();
         process.unwrap_or_else(|| panic!("{label} does not run"))
     }

@@ -350,7 +350,11 @@ impl<'a> Run<'a> {
             figures.datagrams_at_rest = Some(rate.datagrams);
             figures.bytes_at_rest = Some(rate.bytes);
         }
-        let change = self.cluster.noise(quiet_since, &[]);
+        // A node that has lost its name is no member any more, and reports that its members are gone.
+        let mut outsiders = self.cluster.running();
+        outsiders.retain(|label| self.cluster.process(label).node.reach().is_refused);
+        let outsiders: Vec<&str> = outsiders.iter().map(String::as_str).collect();
+        let change = self.cluster.noise(quiet_since, &outsiders);
         let change = change.or_else(|| views::wrong(&self.cluster.world));
         self.quiet = Some(change.is_none());
         match change {

@@ -35,11 +35,11 @@ const MANY: usize = 40;
 /// change them. In that case replace them with the hashes that the test prints.
 const HASHES: [(&str, u64, u64); 6] = [
     ("auth-hostile", 1, 0xffa3_7f14_d741_1226),
-    ("clock-step-back", 2, 0xce7e_1648_30d1_9627),
-    ("dns-faults", 1, 0x213a_ab2e_5fef_01e7),
-    ("replay-after-restart", 1, 0xcfb7_489b_0a1b_712a),
-    ("split-half-heal", 2, 0xc3f9_c6f9_ab27_99b0),
-    ("swizzle-clog", 1, 0x3f79_909e_1d85_eb54),
+    ("clock-step-back", 2, 0x335a_39bd_ea5e_be28),
+    ("dns-faults", 1, 0xa720_4ed7_7e9b_216e),
+    ("replay-after-restart", 1, 0x938c_bcc9_c210_7219),
+    ("split-half-heal", 2, 0x49b3_67c6_48d7_80cd),
+    ("swizzle-clog", 1, 0xbc3d_7739_6ffd_e693),
 ];
 
 /// Returns the file of each scenario by its name. Each file is in a folder of `simulations`.

@@ -11,9 +11,9 @@ use crate::{MAX_MESSAGE_BYTES, MAX_RECORD_BYTES, NodeName, Session};
 /// two do with a name of usual length.
 const FRAGMENT_BYTES: usize = 272;
 
-/// Content of up to so many fragments is broadcast whole. Of longer content only the first fragment is, so that each
-/// member gets the rest once, and not from every neighbour.
-const MAX_BROADCAST_FRAGMENTS: u8 = 3;
+/// Content of up to so many fragments is broadcast whole. Longer content is offered, so that each member gets it once,
+/// and not from every neighbour.
+const MAX_BROADCAST_FRAGMENTS: usize = 3;
 
 /// Versions and message numbers are lower than this, so that no sum of two overflows.
 pub(crate) const MAX_NUMBER: u64 = 1 << 62;
@@ -104,11 +104,6 @@ impl Fragment {
         start..usize::from(self.len).min(start + FRAGMENT_BYTES)
     }
 
-    /// Returns whether the broadcast carries all fragments of this content.
-    pub(crate) fn is_broadcast_whole(&self) -> bool {
-        fragment_count(self.len) <= MAX_BROADCAST_FRAGMENTS
-    }
-
     fn is_valid(&self) -> bool {
         let max_len = match self.id.kind {
             ContentKind::Record => MAX_RECORD_BYTES,
@@ -162,14 +157,17 @@ pub(crate) enum Item {
     /// The sender has the receiver's message with this number.
     Ack(u64),
     Checkpoint(Checkpoint),
+    /// Stands for the `New` fragments of long content: the receiver requests it, and then offers it in turn.
+    Offer(ContentId),
 }
 
 impl Item {
     /// Returns the items that broadcast a record or message.
     pub(crate) fn broadcast_of(id: ContentId, content: &[u8]) -> Vec<Self> {
-        let fragments = Fragment::all(id, content);
-        let sent = fragments.take_while(|one| one.index == 0 || one.is_broadcast_whole());
-        sent.map(Self::New).collect()
+        if content.len() > MAX_BROADCAST_FRAGMENTS * FRAGMENT_BYTES {
+            return vec![Self::Offer(id)];
+        }
+        Fragment::all(id, content).map(Self::New).collect()
     }
 
     /// Returns the record or message whose existence this item claims.
@@ -177,6 +175,7 @@ impl Item {
         match self {
             Self::New(fragment) | Self::Requested(fragment) => Some(fragment.id),
             Self::Request(request) => Some(request.id),
+            Self::Offer(id) => Some(*id),
             Self::Ack(_) => None,
             Self::Checkpoint(last) => Some(ContentId::message(last.origin(), last.number)),
         }
@@ -187,6 +186,7 @@ impl Item {
         match self {
             Self::New(fragment) | Self::Requested(fragment) => fragment.is_valid(),
             Self::Request(request) => request.id.is_valid(),
+            Self::Offer(id) => id.is_valid(),
             Self::Ack(_) => true,
             Self::Checkpoint(last) => (1..MAX_NUMBER).contains(&last.number),
         }

@@ -204,6 +204,7 @@ impl Parts {
         items.extend(Fragment::all(record, &self.packet).skip(2).map(Item::Requested));
         items.push(Item::Request(Request { id: record, received: FragmentSet(self.nonce.0) }));
         items.push(Item::Ack(number));
+        items.push(Item::Offer(record));
         items.push(Item::Checkpoint(Checkpoint { name, session: origin.session, number }));
         items
     }

@@ -76,11 +76,16 @@ fn items() {
 }
 
 #[test]
-fn broadcast_has_three_fragments_or_only_the_first() {
+fn content_of_more_than_three_fragments_is_offered() {
     let id = ContentId::message(origin(), 1);
-    for (len, items) in [(1, 1), (272, 1), (273, 2), (816, 3), (817, 1), (16_385, 1)] {
+    for (len, items) in [(1, 1), (272, 1), (273, 2), (816, 3)] {
         assert_eq!(Item::broadcast_of(id, &vec![0; len]).len(), items, "{len} bytes");
     }
+    check_items("transfer: offer", Item::broadcast_of(id, &[0; 817]));
+}
+
+fn first_fragment(id: ContentId, len: usize) -> Vec<Item> {
+    Fragment::all(id, &vec![0; len]).take(1).map(Item::Requested).collect()
 }
 
 #[test]
@@ -90,8 +95,8 @@ fn content_beyond_its_limit_is_malformed() {
         (ContentId::message(origin(), 1), MAX_MESSAGE_BYTES + 1),
     ];
     for (id, limit) in limits {
-        assert!(is_valid(Item::broadcast_of(id, &vec![0; limit])));
-        assert!(!is_valid(Item::broadcast_of(id, &vec![0; limit + 1])));
+        assert!(is_valid(first_fragment(id, limit)));
+        assert!(!is_valid(first_fragment(id, limit + 1)));
     }
 }
 
@@ -116,7 +121,7 @@ fn longest_fragment_fits_the_shortest_datagram() {
     let mut sender = sender();
     sender.name = format!("{}@h", "n".repeat(MAX_NAME_LEN - 2)).parse().expect("valid");
     sender.endpoints.set("[2001:db8::7]:4747".parse().expect("valid"));
-    let items = Item::broadcast_of(ContentId::message(origin(), (1 << 62) - 1), &[0; 16_000]);
+    let items = first_fragment(ContentId::message(origin(), (1 << 62) - 1), 16_000);
     let mut sections = Vec::new();
     Body::Transfer(items).append_to(&sender, &mut sections);
     assert!(sections.len() + MAX_DATAGRAM - MAX_BODY <= MIN_DATAGRAM);

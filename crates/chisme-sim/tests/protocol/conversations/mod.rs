@@ -156,7 +156,8 @@ fn membership_change(event: &Event) -> Option<String> {
 
 /// Returns the kind of the first item of a Transfer. PROTOCOL.md has them under "Records and messages".
 fn variant(datagram: &[u8]) -> &'static str {
-    const VARIANTS: [&str; 5] = [": new", ": requested", ": request", ": ack", ": checkpoint"];
+    const VARIANTS: [&str; 6] =
+        [": new", ": requested", ": request", ": ack", ": checkpoint", ": offer"];
     // Behind the header comes the Sender section, and then the Body section.
     let sender_len = usize::from(u16::from_be_bytes([datagram[31], datagram[32]]));
     VARIANTS[usize::from(datagram[33 + sender_len + 4])]

@@ -113,6 +113,25 @@ fn reader_that_joins_late_gets_missed() {
 }
 
 #[test]
+fn reader_that_joined_during_a_partition_gets_missed() {
+    for seed in few_seeds(3, 20) {
+        let mut cluster = settled(6, seed);
+        cluster.partition(&["n0", "n2", "n4"]);
+        cluster.run_for(secs(8));
+        cluster.restart("n5");
+        cluster.run_for(secs(8));
+        let since = cluster.now();
+        cluster.publish("n2", "cache", "k1");
+        cluster.run_for(secs(1));
+        cluster.leave("n2");
+        cluster.run_for(secs(10));
+        cluster.heal();
+        cluster.expect_complete_within(secs(30));
+        assert_eq!(read_since(&cluster, "n5", since)[0], "missed", "seed {seed}");
+    }
+}
+
+#[test]
 fn reader_that_missed_the_whole_life_of_a_job_gets_its_message() {
     for seed in few_seeds(3, 20) {
         let mut cluster = settled(8, seed);
@@ -131,24 +150,32 @@ fn reader_that_missed_the_whole_life_of_a_job_gets_its_message() {
 }
 
 #[test]
-fn gap_that_nobody_fills_becomes_missed_before_later_messages() {
+fn gap_that_nobody_fills_becomes_missed() {
     for seed in few_seeds(2, 10) {
         let mut cluster = settled(4, seed);
         let since = cluster.now();
         cluster.isolate("n3");
-        // More than the 1 MiB that members keep.
-        for _ in 0..45 {
-            for _ in 0..40 {
-                cluster.publish("n1", "cache", &"x".repeat(600));
-            }
-            cluster.run_for(millis(40));
-        }
+        cluster.publish("n3", "cache", "lost");
+        cluster.run_for(millis(50));
         cluster.heal();
-        cluster.run_for(secs(2));
-        cluster.publish("n1", "cache", "last");
-        cluster.run_for(secs(10));
-        let read = read_since(&cluster, "n3", since);
-        assert_eq!((&*read[0], &*read[read.len() - 1]), ("missed", "last"), "seed {seed}");
+        cluster.leave("n3");
+        cluster.run_for(secs(20));
+        assert_eq!(read_since(&cluster, "n1", since), ["missed"], "seed {seed}");
+    }
+}
+
+#[test]
+fn missed_comes_before_the_messages_of_a_restarted_sender() {
+    for seed in few_seeds(3, 20) {
+        let mut cluster = settled(8, seed);
+        let since = cluster.now();
+        cluster.restart("n3");
+        cluster.publish("n3", "cache", "restarted");
+        cluster.run_for(secs(5));
+        for label in ["n0", "n2", "n7"] {
+            assert_eq!(read_since(&cluster, label, since)[0], "missed", "{label}, seed {seed}");
+            assert_eq!(texts(&cluster, label), ["restarted"], "{label}, seed {seed}");
+        }
     }
 }
 

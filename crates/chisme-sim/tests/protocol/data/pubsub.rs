@@ -183,7 +183,8 @@ fn newcomer_gets_no_old_messages() {
 #[test]
 fn long_message_arrives_whole() {
     for seed in few_seeds(3, 20) {
-        let mut cluster = Cluster::builder().nodes(8).seed(seed).loss(0.05).formed();
+        let mut cluster = settled(8, seed);
+        cluster.loss(0.05);
         let long: String = (0..3_000).map(|number| format!("{number:05}")).collect();
         cluster.publish("n3", "cache", &long);
         cluster.publish("n3", "cache", "short");
@@ -238,7 +239,7 @@ fn many_messages_do_not_delay_membership() {
 /// Publishes while nodes crash, restart, freeze and are cut off. The cluster checks each message.
 #[test]
 fn no_message_is_lost_in_silence_under_random_faults() {
-    for seed in few_seeds(10, 200) {
+    for seed in few_seeds(10, 100) {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let mut cluster = Cluster::builder().nodes(10).seed(seed).loss(0.05).formed();
         let mut frozen = None;

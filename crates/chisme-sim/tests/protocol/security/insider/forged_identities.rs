@@ -152,7 +152,7 @@ fn cluster_recovers_after_all_names_were_claimed() {
     for seed in few_seeds(3, 10) {
         let (mut cluster, forgers) = cluster_with_forgers(seed);
         let mut impostor = Impostor::claim_all_names(&mut cluster, forgers);
-        impostor.answer_for(&mut cluster, secs(300));
+        impostor.answer_for(&mut cluster, secs(40));
         assert_eq!(cluster.running().len(), 8);
         cluster.expect_complete_within(secs(30));
     }

@@ -1,7 +1,7 @@
 //! A faulty member makes up record versions and message numbers of `n1`. Within 30 s all is right again.
 
 use chisme_proto::{Received, RecordEdit};
-use chisme_sim::{Cluster, few_seeds, millis, secs};
+use chisme_sim::{Cluster, few_seeds, secs};
 use sha2::{Digest as _, Sha256};
 
 use super::forger::{BODY, Forger, TRANSFER, cluster_with_forger, section};
@@ -41,7 +41,8 @@ fn forge(cluster: &mut Cluster, forger: &mut Forger, item: &[u8]) {
     let body = [forger.sender.clone(), section(BODY, &[&[1], item].concat())].concat();
     let forged = forger.seal(TRANSFER, &cluster.session("n2").to_u64().to_be_bytes(), &body);
     cluster.inject(forger.from, "n2", &forged);
-    cluster.run_for(millis(1));
+    let latency = cluster.network().latency_max;
+    cluster.run_for(latency);
     cluster.crash("mad");
 }
 
@@ -68,6 +69,13 @@ fn forged_message_number_mutes_nobody() {
             cluster.publish("n1", "cache", "last");
             cluster.run_for(secs(1));
             cluster.assert_complete();
+            // An answer that nobody has requested is dropped, and another session is not that of `n1`.
+            let has_new_session = cluster.session("n1").to_u64() != session;
+            assert_eq!(
+                has_new_session,
+                [0, 1, 4].contains(&attack),
+                "attack {attack}, seed {seed}"
+            );
             for label in cluster.running() {
                 let (_, last) =
                     cluster.received_by(&label).last().expect("it has received something");
