@@ -29,7 +29,7 @@ SEPARATE_CLUSTERS = Quote(
 ORDER = Quote(
     Guide.LIBRARY,
     "| order | that of each sender, also across its restarts; `Missed` comes before its later"
-    " messages.",
+    " messages, also after a restart if this node knew the earlier process.",
 )
 
 

@@ -37,19 +37,21 @@ struct Process {
     /// Those that are sent and not answered, with their places.
     unanswered: BTreeMap<RequestId, usize>,
     /// The messages that it has not received, and that no `Missed` stands for. By the sender's machine and the place.
-    owed: BTreeMap<(usize, usize), Cluster>,
+    owed: BTreeMap<(usize, usize), Relation>,
     /// By the sender's machine, the place of the last message that it has received.
     last_received: BTreeMap<usize, usize>,
     first_missed: Option<Instant>,
 }
 
-/// Where a reader was when a message was published.
+/// How a reader stood to the sender when a message was published.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Cluster {
-    /// In the cluster of the sender, or in none yet.
-    Same,
-    /// In one that had formed apart. By the guide, the reader may hear nothing if the sender ends before they meet.
-    Separate,
+enum Relation {
+    /// Its node knew the process of the sender.
+    KnowsSender,
+    /// Its node was in the cluster of the sender, or in none yet.
+    SameCluster,
+    /// Its node was in a cluster that had formed apart. By the guide, it may hear nothing if the sender ends before they meet.
+    SeparateCluster,
 }
 
 struct Sent {
@@ -138,7 +140,9 @@ impl Deliveries {
             if let Some(reader) = &other.process
                 && index != machine
             {
-                self.process(index).owed.insert((machine, place), cluster_of(&reader.node, &known));
+                self.process(index)
+                    .owed
+                    .insert((machine, place), relation(&reader.node, message, &known));
             }
         }
     }
@@ -155,9 +159,9 @@ impl Deliveries {
             world.broken(&format!("{reader} gets {what} twice, or after a later one"));
         }
         process.owed.remove(&(sender, place));
-        for (&(_, earlier), &cluster) in process.owed.range((sender, 0)..(sender, place)) {
+        for (&(_, earlier), &relation) in process.owed.range((sender, 0)..(sender, place)) {
             let earlier = &self.messages[earlier];
-            if earlier.run == run || (earlier.is_confirmed && cluster == Cluster::Same) {
+            if earlier.run == run || (earlier.is_confirmed && relation == Relation::KnowsSender) {
                 world.broken(&format!(
                     "{reader} gets {what}, and nothing in place of {}",
                     earlier.number
@@ -173,11 +177,13 @@ impl Deliveries {
             if reader.process.is_none() {
                 continue;
             }
-            for (&(_, place), &cluster) in &process.owed {
+            for (&(_, place), &relation) in &process.owed {
                 let message = &self.messages[place];
                 let sender = &world.hosts[message.machine];
                 let sender_has_ended = sender.run != message.run || sender.process.is_none();
-                if !message.is_confirmed || (cluster == Cluster::Separate && sender_has_ended) {
+                if !message.is_confirmed
+                    || (relation == Relation::SeparateCluster && sender_has_ended)
+                {
                     continue;
                 }
                 let age = world.now - message.at;
@@ -194,15 +200,18 @@ impl Deliveries {
 }
 
 /// A reader is in a separate cluster if it has joined one, and knows none of the processes that the sender knows.
-fn cluster_of(reader: &Member, known_to_sender: &[MemberView]) -> Cluster {
+fn relation(reader: &Member, message: &Message, known_to_sender: &[MemberView]) -> Relation {
+    if reader.member(&message.from).is_some_and(|sender| sender.session == message.session) {
+        return Relation::KnowsSender;
+    }
     if !reader.reach().state.has_joined() {
-        return Cluster::Same;
+        return Relation::SameCluster;
     }
     for process in known_to_sender {
         let known = reader.member(&process.name).map(|member| member.session);
         if known == Some(process.session) || reader.session() == process.session {
-            return Cluster::Same;
+            return Relation::SameCluster;
         }
     }
-    Cluster::Separate
+    Relation::SeparateCluster
 }

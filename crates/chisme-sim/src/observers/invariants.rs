@@ -312,7 +312,7 @@ impl Rules {
         all.is_excused(observer, process.machine, now)
     }
 
-    /// Returns whether another process has lately used the same name at the same time. One of the two has to stop.
+    /// Returns whether another process has lately used the same name at the same time. One of the two has to give way.
     fn is_contested(&self, place: Place, now: Instant) -> bool {
         let processes = &self.processes[place.name];
         for (number, other) in processes.iter().enumerate() {
