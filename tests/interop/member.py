@@ -511,7 +511,7 @@ class Transfers:
     def broadcast(self, members, content_id, content):
         count = fragment_count(len(content))
         for member in members:
-            if count > 3:
+            if count > 3 and content_id.kind == RECORD:
                 self.send(member, OFFER, content_id.encode())
                 continue
             for index in range(count):

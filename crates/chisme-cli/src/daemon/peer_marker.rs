@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use chisme::{Cluster, NodeState};
 
-/// How often a node that is joining is checked. It becomes the first one without an event.
+/// How often a node that is joining is checked. Its state may change without an event.
 const JOINING_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(super) struct PeerMarker {
@@ -36,7 +36,7 @@ impl PeerMarker {
                 event = events.next() => if event.is_none() {
                     return;
                 },
-                () = tokio::time::sleep(JOINING_CHECK_INTERVAL), if is_joining && self.exists => {}
+                () = tokio::time::sleep(JOINING_CHECK_INTERVAL), if is_joining => {}
             }
         }
     }

@@ -46,6 +46,8 @@ pub(crate) enum Timer {
     Checkpoint,
     /// Gaps between messages are filled or given up, and checkpoints of departed senders are repeated.
     Gaps,
+    /// Look for message numbers that their senders have not announced.
+    Unannounced,
     /// Readers get a `Missed` that had to wait.
     Missed,
     /// This node no longer waits for the peers of its previous process.

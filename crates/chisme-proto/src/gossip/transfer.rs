@@ -10,7 +10,7 @@ use crate::limit::{Rate, RateLimiter};
 use crate::membership::Entry;
 use crate::types::{Id, Index};
 use crate::wire::envelope::MIN_DATAGRAM;
-use crate::wire::{Body, ContentId, ContentKind, Fragment, FragmentSet, Item, Request, pack};
+use crate::wire::{Body, ContentId, Fragment, FragmentSet, Item, Request, pack};
 use crate::{Instant, Usage};
 
 /// The limits of records and messages that are fetched at one time, and of the bytes that their fragments take.
@@ -25,6 +25,18 @@ const MAX_TRIES: usize = 15;
 const RATE_PER_ADDRESS: Rate = Rate { per_second: 1_000, burst: 128 };
 const RATE: Rate = Rate { per_second: 2_000, burst: 1_000 };
 const MAX_ADDRESSES: usize = 1_024;
+
+/// Whom a fetch asks, in turn. The source may be unreachable, or lack the content itself.
+const HOLDERS: [Holder; 5] =
+    [Holder::Source, Holder::Source, Holder::Owner, Holder::LastHeard, Holder::Random];
+
+#[derive(Clone, Copy)]
+enum Holder {
+    Source,
+    Owner,
+    LastHeard,
+    Random,
+}
 
 #[derive(Debug)]
 pub(crate) struct Transfer {
@@ -111,14 +123,6 @@ impl Transfer {
         cx: &mut Context<'_>,
     ) -> Option<Content> {
         let id = fragment.id;
-        // Nobody would forward a forged answer, so the owner would not hear of its number. A newer record may answer a
-        // request, and anti-entropy shows that version to the owner.
-        if spread == Spread::No
-            && id.kind == ContentKind::Message
-            && !self.fetches.contains_key(&id)
-        {
-            return None;
-        }
         if fragment.bytes.len() == usize::from(fragment.len) {
             self.end(&id);
             return Some(Content { bytes: fragment.bytes.into(), spread });
@@ -175,12 +179,13 @@ impl Transfer {
                 ended.push(*id);
                 continue;
             }
-            // The source may be unreachable, or lack the content itself. The owner also learns so of a forged number.
-            let holder = match fetch.tries % 5 {
-                0 | 1 => cx.members.exactly(&fetch.source),
-                2 => cx.members.in_session(id.origin.hash, id.origin.session),
-                3 => cx.local.health.last_sender().and_then(|hash| cx.members.find(hash)),
-                _ => None,
+            let holder = match HOLDERS[fetch.tries % HOLDERS.len()] {
+                Holder::Source => cx.members.exactly(&fetch.source),
+                Holder::Owner => cx.members.in_session(id.origin.hash, id.origin.session),
+                Holder::LastHeard => {
+                    cx.local.health.last_sender().and_then(|hash| cx.members.find(hash))
+                }
+                Holder::Random => None,
             };
             let holder = match holder {
                 Some(holder) if holder.is_up() => Some(holder),

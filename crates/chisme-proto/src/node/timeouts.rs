@@ -59,6 +59,7 @@ impl Node {
             Timer::Fetch => self.run(Components::send_requests),
             Timer::Publish => self.run(|components, cx| components.pubsub.publish_due(cx)),
             Timer::Checkpoint => self.announce_checkpoint(),
+            Timer::Unannounced => self.announce_for_senders(),
             Timer::Gaps => self.run(|components, cx| components.pubsub.gaps_due(cx)),
             Timer::Missed => self.run(|components, cx| components.pubsub.missed_due(cx)),
             // The state follows after this input.

@@ -194,6 +194,13 @@ impl Node {
         }
     }
 
+    /// Announces the numbers that their senders have not. If one is forged, its owner takes a new session when it hears of it.
+    pub(super) fn announce_for_senders(&mut self) {
+        for (sender, checkpoint) in self.run(|components, cx| components.pubsub.unannounced(cx)) {
+            self.handle_checkpoint(checkpoint, sender, Spread::Yes);
+        }
+    }
+
     pub(super) fn publish_record(&mut self) {
         self.local.progress.version = self.run(|components, cx| components.metadata.publish(cx));
         self.components.anti_entropy.note_change(self.now);

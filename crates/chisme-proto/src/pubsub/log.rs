@@ -37,9 +37,26 @@ impl Log {
                 break;
             }
             self.arrivals.pop_front();
-            if let Some(bytes) = self.messages.remove(&oldest) {
-                self.bytes -= bytes.len() + MESSAGE_OVERHEAD;
+            self.remove(&oldest);
+        }
+    }
+
+    pub(super) fn remove_all_of(&mut self, origin: Origin) {
+        if self.first_of(origin, 0..=u64::MAX).is_none() {
+            return;
+        }
+        for (arrived, id) in std::mem::take(&mut self.arrivals) {
+            if id.origin == origin {
+                self.remove(&id);
+            } else {
+                self.arrivals.push_back((arrived, id));
             }
+        }
+    }
+
+    fn remove(&mut self, id: &ContentId) {
+        if let Some(bytes) = self.messages.remove(id) {
+            self.bytes -= bytes.len() + MESSAGE_OVERHEAD;
         }
     }
 

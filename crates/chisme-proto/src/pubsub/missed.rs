@@ -54,21 +54,26 @@ impl Missed {
 
     fn doubt_after(&self, change: &StatusChange, cx: &Context<'_>) -> Option<Doubt> {
         let is_down = change.status.state == MemberState::Down;
+        // A process has ended without saying its last number.
         if change.was_up && (is_down || change.is_new_process) {
             return Some(Doubt::MemberDown);
         }
+        // So has one whose whole life this node has missed.
         if is_down {
             return change.is_new_process.then_some(Doubt::MemberDown);
         }
         if change.previous_state == Some(MemberState::Down) {
             return Some(Doubt::MemberReturned);
         }
+        // Suspicions and leaves hide nothing. Below here, a member comes up.
         if change.was_up || !change.status.is_up() {
             return None;
         }
+        // This node was alone, and others may have published meanwhile.
         if cx.members.up() == 1 && !self.is_restart_of_only_peer(change, cx) {
             return Some(Doubt::Joined);
         }
+        // A member that has left restarts.
         if change.previous_state.is_some() {
             return None;
         }
@@ -85,6 +90,7 @@ impl Missed {
         if self.alone_since.is_none_or(|since| cx.now - since >= RESTART_WINDOW) {
             return false;
         }
+        // Another member that has just departed may be back, too, and have confirmed messages of this one.
         cx.members.gone().all(|other| cx.now - other.since >= RESTART_WINDOW)
     }
 

@@ -49,6 +49,9 @@ impl PubSub {
         if change.was_up && !change.status.is_up() && !change.is_new_process {
             self.sender_departed(change.id, cx);
         }
+        if !change.was_up && change.status.is_up() {
+            self.sender_returned(change.id, cx);
+        }
     }
 
     /// The state of this node has changed from `old` to `cx.local.state`.

@@ -1,6 +1,6 @@
 //! Publishes the messages of this node, sends them again until members confirm them, and announces checkpoints.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use super::PubSub;
@@ -11,10 +11,14 @@ use crate::types::{Id, Index, MAX_MESSAGE_BYTES, MAX_TOPIC_BYTES};
 use crate::wire::{Checkpoint, ContentId, Item, message_to_bytes};
 use crate::{Instant, NodeState, Output, PublishError, RequestId, Usage};
 
-/// The limit of messages of this node that wait for the join or for their confirmation.
+/// The limit of messages of this node that wait to be sent or confirmed.
 const MAX_IN_FLIGHT: usize = 64;
 
-/// How long a message waits for the join, and then for its confirmation.
+/// Further messages wait while so many bytes are unconfirmed. Otherwise a burst of long ones would overflow the queue of the
+/// broadcast, and push the first ones out of the log.
+const SEND_WINDOW_BYTES: usize = 32 * 1024;
+
+/// How long a message waits to be sent, and then for its confirmation.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRANSMIT_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -32,8 +36,8 @@ const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(2);
 pub(super) struct Outbox {
     /// It goes on in a new session, so that readers see a gap where the messages of the old session are.
     last_number: u64,
-    /// The messages that wait while this node is joining, the oldest first.
-    waiting: Vec<Waiting>,
+    /// The messages that wait for the join or for the send window, the oldest first.
+    waiting: VecDeque<Waiting>,
     /// The messages that wait for their confirmation, by number.
     in_flight: BTreeMap<u64, InFlight>,
     next_checkpoint: Instant,
@@ -50,6 +54,7 @@ struct Waiting {
 struct InFlight {
     request: RequestId,
     since: RunTime,
+    len: usize,
     retransmit_at: Instant,
     confirmed_by: Vec<Index>,
 }
@@ -57,6 +62,10 @@ struct InFlight {
 impl Outbox {
     pub(super) fn usage(&self) -> Usage {
         Usage::new("messages_in_flight", self.len(), MAX_IN_FLIGHT)
+    }
+
+    fn bytes_in_flight(&self) -> usize {
+        self.in_flight.values().map(|message| message.len).sum()
     }
 
     fn len(&self) -> usize {
@@ -97,16 +106,17 @@ impl PubSub {
             return answer(request, Err(PublishError::Busy), cx);
         }
         let bytes = message_to_bytes(topic, data);
-        self.outbox.waiting.push(Waiting { request, since: cx.run_time(), bytes });
+        self.outbox.waiting.push_back(Waiting { request, since: cx.run_time(), bytes });
         self.send_waiting(cx);
     }
 
-    /// Sends the messages that wait, or fails them, unless this node is joining.
+    /// Sends the messages that wait, or fails them, unless this node is joining or has too many bytes in flight.
     pub(super) fn send_waiting(&mut self, cx: &mut Context<'_>) {
-        if cx.local.state != NodeState::Joining {
-            for Waiting { request, bytes, .. } in std::mem::take(&mut self.outbox.waiting) {
-                self.send(request, bytes, cx);
-            }
+        while cx.local.state != NodeState::Joining
+            && self.outbox.bytes_in_flight() < SEND_WINDOW_BYTES
+            && let Some(Waiting { request, bytes, .. }) = self.outbox.waiting.pop_front()
+        {
+            self.send(request, bytes, cx);
         }
         if self.outbox.len() > 0 {
             cx.timers.set_earlier(Timer::Publish, cx.now + RETRANSMIT_INTERVAL);
@@ -121,6 +131,7 @@ impl PubSub {
         let id = ContentId::message(cx.local.origin(), self.outbox.last_number);
         cx.counters.messages_published += 1;
         cx.act(Action::BroadcastItems(Item::broadcast_of(id, &bytes)));
+        let len = bytes.len();
         self.log.add(id, bytes.into(), cx.now);
         self.deliver(&cx.local.name, &id, cx);
         self.schedule_checkpoint(cx);
@@ -130,6 +141,7 @@ impl PubSub {
         let in_flight = InFlight {
             request,
             since: cx.run_time(),
+            len,
             retransmit_at: cx.now + RETRANSMIT_INTERVAL,
             confirmed_by: Vec::new(),
         };
@@ -145,14 +157,21 @@ impl PubSub {
         if message.is_confirmed(cx) {
             answer(message.request, Ok(()), cx);
             self.outbox.in_flight.remove(&number);
+            self.send_waiting(cx);
         }
     }
 
     /// Answers the messages whose time is over, and sends the others again.
     pub(crate) fn publish_due(&mut self, cx: &mut Context<'_>) {
         let now = cx.run_time();
-        for late in self.outbox.waiting.extract_if(.., |one| now - one.since >= PUBLISH_TIMEOUT) {
-            answer(late.request, Err(PublishError::NotJoined), cx);
+        let error = match cx.local.state {
+            NodeState::Joining => PublishError::NotJoined,
+            _ => PublishError::Busy,
+        };
+        while self.outbox.waiting.front().is_some_and(|one| now - one.since >= PUBLISH_TIMEOUT)
+            && let Some(late) = self.outbox.waiting.pop_front()
+        {
+            answer(late.request, Err(error), cx);
         }
         self.outbox.in_flight.retain(|_, message| {
             if message.is_confirmed(cx) {
@@ -166,9 +185,7 @@ impl PubSub {
             true
         });
         self.retransmit(cx);
-        if self.outbox.len() > 0 {
-            cx.timers.set(Timer::Publish, cx.now + RETRANSMIT_INTERVAL);
-        }
+        self.send_waiting(cx);
     }
 
     /// Sends unconfirmed messages to the neighbours again, and to the member that this node has heard last: that may be
@@ -181,7 +198,7 @@ impl PubSub {
                 && let Some(bytes) = self.log.get(&id)
             {
                 message.retransmit_at = cx.now + RETRANSMIT_INTERVAL;
-                items.extend(Item::broadcast_of(id, bytes));
+                items.extend(Item::offer_if_long(id, bytes));
             }
         }
         if items.is_empty() {

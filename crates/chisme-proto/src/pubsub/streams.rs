@@ -24,9 +24,13 @@ const GAP_TIMEOUT: Duration = Duration::from_secs(3);
 /// For so long after its join, a node takes the checkpoints that it learns as the past, whose messages are not for its readers.
 const NEWCOMER_PERIOD: Duration = Duration::from_secs(5);
 
-/// When a node repeats the last number of a departed sender to its neighbours. Anti-entropy covers only members that are
-/// up, and a neighbour may have missed the whole life of a short job. One that hears nothing for longer is cut off.
-const DEPARTURE_REPEATS: [Duration; 2] = [Duration::from_secs(2), Duration::from_secs(8)];
+/// How long a sender may take to announce its last number. Then this node does, so that the sender hears of a number that
+/// a faulty member has made up (`forged_answer_mutes_nobody`).
+const ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// When a node first repeats the last number of a departed sender to its neighbours. Anti-entropy covers only members that
+/// are up, and a neighbour may have missed the whole life of a short job.
+const FIRST_DEPARTURE_REPEAT: Duration = Duration::from_secs(2);
 const MAX_DEPARTURE_REPEATS: usize = 512;
 
 /// The limit of streams besides those of members that are up.
@@ -51,6 +55,17 @@ struct Stream {
     last: u64,
     /// When that number became known.
     changed: Instant,
+}
+
+impl Stream {
+    fn checkpoint(&self, origin: &Origin) -> Checkpoint {
+        Checkpoint { name: self.name.clone(), session: origin.session, number: self.last }
+    }
+
+    /// Returns whether the readers have got a message of this stream, or `Missed` in its place.
+    const fn has_begun(&self) -> bool {
+        self.next > 1
+    }
 }
 
 /// The next message of a stream is missing.
@@ -90,8 +105,11 @@ impl PubSub {
             // The end of the earlier session comes first: its last number, or `Missed`.
             return false;
         }
+        if self.log.get(id).is_some() {
+            return false;
+        }
         match self.streams.all.get(&id.origin) {
-            Some(stream) => id.number >= stream.next && self.log.get(id).is_none(),
+            Some(stream) => id.number >= stream.next,
             // Readers need the name. The checkpoint will bring it.
             None => sender.is_some(),
         }
@@ -126,7 +144,7 @@ impl PubSub {
         self.open(origin, &checkpoint.name, cx);
         if cx.now < self.streams.newcomer_until
             && let Some(stream) = self.streams.all.get_mut(&origin)
-            && stream.next == 1
+            && !stream.has_begun()
         {
             stream.next = checkpoint.number + 1;
             self.missed.report(Doubt::Joined, cx);
@@ -146,12 +164,40 @@ impl PubSub {
         if !self.streams.all.contains_key(&entry.origin()) {
             return;
         }
-        for delay in DEPARTURE_REPEATS {
+        // A neighbour that is out of reach for longer calls members down, and so gets `Missed`.
+        let detector = &cx.config.detector;
+        let longest_detection = detector.probe_period + 4 * detector.suspicion_timeout;
+        for delay in [FIRST_DEPARTURE_REPEAT, longest_detection] {
             if self.streams.departures.len() < MAX_DEPARTURE_REPEATS {
                 self.streams.departures.insert((cx.now + delay, entry.origin()), cx.now);
                 cx.timers.set_earlier(Timer::Gaps, cx.now + delay);
             }
         }
+    }
+
+    /// A member is up again. Its number could not be announced while it was down.
+    pub(super) fn sender_returned(&self, member: Id, cx: &mut Context<'_>) {
+        let entry = cx.members.exactly(&member);
+        if entry.is_some_and(|entry| self.streams.all.contains_key(&entry.origin())) {
+            cx.timers.set_earlier(Timer::Unannounced, cx.now + ANNOUNCEMENT_TIMEOUT);
+        }
+    }
+
+    /// Returns the numbers that this node has known for a while, and that their senders have not announced.
+    pub(crate) fn unannounced(&self, cx: &mut Context<'_>) -> Vec<(Id, Checkpoint)> {
+        let mut overdue = Vec::new();
+        for (origin, stream) in &self.streams.all {
+            let Some(sender) = cx.members.in_session(origin.hash, origin.session) else { continue };
+            if !sender.is_up() || cx.members.progress(sender).checkpoint >= stream.last {
+                continue;
+            }
+            if cx.now - stream.changed < ANNOUNCEMENT_TIMEOUT {
+                cx.timers.set_earlier(Timer::Unannounced, cx.now + ANNOUNCEMENT_TIMEOUT);
+                continue;
+            }
+            overdue.push((sender.id(), stream.checkpoint(origin)));
+        }
+        overdue
     }
 
     /// Starts to follow a sender, unless this node does. If there is no room, the departed sender that has been silent for the
@@ -165,6 +211,8 @@ impl PubSub {
             if let Some((&oldest, _)) = departed.min_by_key(|(_, stream)| stream.changed) {
                 self.give_up(oldest, cx);
                 self.streams.all.remove(&oldest);
+                // Otherwise a new stream would deliver them again.
+                self.log.remove_all_of(oldest);
             }
         }
         let stream = Stream { name: name.clone(), next: 1, last: 0, changed: cx.now };
@@ -177,6 +225,7 @@ impl PubSub {
         if number > stream.last {
             stream.last = number;
             stream.changed = cx.now;
+            cx.timers.set_earlier(Timer::Unannounced, cx.now + ANNOUNCEMENT_TIMEOUT);
         }
         let old_next = stream.next;
         self.deliver_next(origin, cx);
@@ -218,7 +267,7 @@ impl PubSub {
             return false;
         }
         let mut sessions = self.streams.of_name(origin);
-        sessions.any(|(other, stream)| other.session > origin.session && stream.next > 1)
+        sessions.any(|(other, stream)| other.session > origin.session && stream.has_begun())
     }
 
     /// Gives up the gaps in earlier sessions of a sender, so that `Missed` comes before the messages of this one.
@@ -275,14 +324,11 @@ impl PubSub {
             }
             let departed = first.remove();
             let Some(stream) = self.streams.all.get(&origin) else { continue };
-            let checkpoint = Checkpoint {
-                name: stream.name.clone(),
-                session: origin.session,
-                number: stream.last,
-            };
+            let checkpoint = stream.checkpoint(&origin);
             for to in cx.members.neighbours(cx.local.hash) {
-                // The messages are not for a member that came later.
-                if cx.members.exactly(&to).is_some_and(|member| member.since <= departed) {
+                let Some(member) = cx.members.exactly(&to) else { continue };
+                // The messages are not for a newcomer. A member that was down and is back has raised its incarnation.
+                if member.since <= departed || member.status.incarnation > 0 {
                     cx.act(Action::SendItems {
                         to,
                         items: vec![Item::Checkpoint(checkpoint.clone())],

@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use chisme_proto::{
-    Command, Input, Instant, MemberView, Message, NameHash, PublishError, Received, RequestId,
-    Session,
+    Command, Event, Input, Instant, MemberView, Message, NameHash, PublishError, Received,
+    RequestId, Session,
 };
 
 use crate::world::{Member, Observer, World, label};
@@ -50,13 +50,15 @@ enum Relation {
     KnowsSender,
     /// Its node was in the cluster of the sender, or in none yet.
     SameCluster,
-    /// Its node was in a cluster that had formed apart. By the guide, it may hear nothing if the sender ends before they meet.
+    /// Its node was in a cluster that had formed apart, or that shares no process with that of the sender any more. By the
+    /// guide, it may hear nothing if the sender ends before they meet.
     SeparateCluster,
 }
 
 struct Sent {
     machine: usize,
     run: u64,
+    session: Session,
     number: u64,
     at: Instant,
     is_confirmed: bool,
@@ -70,6 +72,17 @@ impl Observer for Deliveries {
     fn input(&mut self, _: &World, machine: usize, input: &Input<'_>) {
         if let Input::Command(Command::Publish { request, .. }) = input {
             self.process(machine).unsent.push_back(*request);
+        }
+    }
+
+    fn event(&mut self, _: &World, machine: usize, event: &Event) {
+        let Event::Up(member) = event else { return };
+        let process = self.processes.entry(machine).or_default();
+        for (&(_, place), relation) in &mut process.owed {
+            let has_met_sender = self.messages[place].session == member.session;
+            if has_met_sender && *relation == Relation::SeparateCluster {
+                *relation = Relation::SameCluster;
+            }
         }
     }
 
@@ -126,6 +139,7 @@ impl Deliveries {
         self.messages.push(Sent {
             machine,
             run: host.run,
+            session: *session,
             number: *number,
             at: world.now,
             is_confirmed: false,
@@ -137,8 +151,9 @@ impl Deliveries {
         let mut known = sender.node.members();
         known.push(sender.node.local());
         for (index, other) in world.hosts.iter().enumerate() {
+            // By the guide, processes with the same name do not get each other's messages.
             if let Some(reader) = &other.process
-                && index != machine
+                && other.setup.name != host.setup.name
             {
                 self.process(index)
                     .owed
@@ -174,7 +189,8 @@ impl Deliveries {
     pub(crate) fn lost(&self, world: &World, limit: Duration) -> Option<String> {
         for (&machine, process) in &self.processes {
             let reader = &world.hosts[machine];
-            if reader.process.is_none() {
+            // By the guide, a cache may be stale while the cluster refuses its node.
+            if reader.process.as_ref().is_none_or(|process| process.node.reach().is_refused) {
                 continue;
             }
             for (&(_, place), &relation) in &process.owed {

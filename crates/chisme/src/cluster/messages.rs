@@ -49,8 +49,8 @@ impl Cluster {
         let (answer, result) = oneshot::channel();
         let request = Request::Publish { topic: topic.to_owned(), data, answer };
         self.request(request).await.map_err(|_| PublishError::Stopped)?;
-        // A node answers the messages that it has sent before it stops.
-        result.await.unwrap_or(Err(PublishError::Stopped))
+        // The node has ended without an answer, so it may have sent the message.
+        result.await.unwrap_or(Err(PublishError::NotConfirmed))
     }
 
     /// Returns the messages of a topic from now on.

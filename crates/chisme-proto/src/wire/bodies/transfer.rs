@@ -11,8 +11,7 @@ use crate::{MAX_MESSAGE_BYTES, MAX_RECORD_BYTES, NodeName, Session};
 /// two do with a name of usual length.
 const FRAGMENT_BYTES: usize = 272;
 
-/// Content of up to so many fragments is broadcast whole. Longer content is offered, so that each member gets it once,
-/// and not from every neighbour.
+/// Content of more fragments is long, and may be offered: then each member gets it once, and not from every neighbour.
 const MAX_BROADCAST_FRAGMENTS: usize = 3;
 
 /// Versions and message numbers are lower than this, so that no sum of two overflows.
@@ -162,8 +161,17 @@ pub(crate) enum Item {
 }
 
 impl Item {
-    /// Returns the items that broadcast a record or message.
+    /// Returns the items that broadcast a record or message. Messages always travel whole, because the send budget then
+    /// paces their sender (`long_messages_arrive_without_missed`).
     pub(crate) fn broadcast_of(id: ContentId, content: &[u8]) -> Vec<Self> {
+        match id.kind {
+            ContentKind::Record => Self::offer_if_long(id, content),
+            ContentKind::Message => Fragment::all(id, content).map(Self::New).collect(),
+        }
+    }
+
+    /// Returns an Offer of long content, and the fragments of short content.
+    pub(crate) fn offer_if_long(id: ContentId, content: &[u8]) -> Vec<Self> {
         if content.len() > MAX_BROADCAST_FRAGMENTS * FRAGMENT_BYTES {
             return vec![Self::Offer(id)];
         }

@@ -79,9 +79,9 @@ fn items() {
 fn content_of_more_than_three_fragments_is_offered() {
     let id = ContentId::message(origin(), 1);
     for (len, items) in [(1, 1), (272, 1), (273, 2), (816, 3)] {
-        assert_eq!(Item::broadcast_of(id, &vec![0; len]).len(), items, "{len} bytes");
+        assert_eq!(Item::offer_if_long(id, &vec![0; len]).len(), items, "{len} bytes");
     }
-    check_items("transfer: offer", Item::broadcast_of(id, &[0; 817]));
+    check_items("transfer: offer", Item::offer_if_long(id, &[0; 817]));
 }
 
 fn first_fragment(id: ContentId, len: usize) -> Vec<Item> {

@@ -204,3 +204,50 @@ fn order_holds_across_a_new_session_of_the_sender() {
         assert_eq!(read_since(&cluster, "n1", since), ["missed", "second"], "seed {seed}");
     }
 }
+
+/// The partition is too short for the two readers to call anybody down, whatever the detector's timeout is.
+#[test]
+fn job_behind_a_short_partition_is_not_lost() {
+    for (suspicion_timeout, partition) in [(millis(2_250), secs(4)), (secs(15), secs(9))] {
+        for seed in few_seeds(3, 12) {
+            let builder = Cluster::builder().nodes(5).seeds(&["n0", "n1"]).seed(seed);
+            let mut cluster = builder
+                .configure(move |_, setup| {
+                    setup.config.detector.suspicion_timeout = suspicion_timeout
+                })
+                .formed();
+            cluster.run_for(secs(10));
+            cluster.partition(&["n3", "n4"]);
+            cluster.start("job");
+            cluster.run_for(millis(200));
+            let since = cluster.now();
+            cluster.publish("job", "cache", "done");
+            cluster.run_for(millis(100));
+            cluster.leave("job");
+            cluster.run_for(partition - millis(300));
+            cluster.heal();
+            cluster.run_for(secs(70));
+            for reader in ["n3", "n4"] {
+                assert!(!read_since(&cluster, reader, since).is_empty(), "{reader}, seed {seed}");
+            }
+        }
+    }
+}
+
+#[test]
+fn long_messages_arrive_without_missed() {
+    let long = "x".repeat(16_000);
+    for (senders, each) in [(1, 64), (8, 8)] {
+        let mut cluster = settled(8, 1);
+        for sender in 0..senders {
+            for _ in 0..each {
+                cluster.publish(&format!("n{sender}"), "cache", &long);
+            }
+        }
+        cluster.run_for(secs(10));
+        for label in cluster.running() {
+            assert_eq!(texts(&cluster, &label).len(), 64, "{senders} senders, {label}");
+        }
+        assert_eq!(cluster.missed(), 0, "{senders} senders");
+    }
+}

@@ -50,15 +50,14 @@ fn forge(cluster: &mut Cluster, forger: &mut Forger, item: &[u8]) {
 fn forged_message_number_mutes_nobody() {
     const HOUR: u64 = 3_600_000 << 22;
     for seed in few_seeds(1, 5) {
-        for attack in 0..6 {
+        for attack in 0..5 {
             let (mut cluster, mut forger, _) = cluster_with_forger(seed);
             let session = cluster.session("n1").to_u64();
             let item = match attack {
                 0 => fragment(NEW, session, MESSAGE, 2, b"\x01tforged"),
                 1 => fragment(NEW, session, MESSAGE, 1 << 19, b"\x01tforged"),
-                2 => fragment(REQUESTED, session, MESSAGE, 2, b"\x01tforged"),
-                3 => fragment(NEW, session + HOUR, MESSAGE, 1, b"\x01tforged"),
-                4 => checkpoint(session, (1 << 62) - 1),
+                2 => fragment(NEW, session + HOUR, MESSAGE, 1, b"\x01tforged"),
+                3 => checkpoint(session, (1 << 62) - 1),
                 _ => checkpoint(session + HOUR, 5),
             };
             forge(&mut cluster, &mut forger, &item);
@@ -69,11 +68,11 @@ fn forged_message_number_mutes_nobody() {
             cluster.publish("n1", "cache", "last");
             cluster.run_for(secs(1));
             cluster.assert_complete();
-            // An answer that nobody has requested is dropped, and another session is not that of `n1`.
+            // Another session is not that of `n1`.
             let has_new_session = cluster.session("n1").to_u64() != session;
             assert_eq!(
                 has_new_session,
-                [0, 1, 4].contains(&attack),
+                [0, 1, 3].contains(&attack),
                 "attack {attack}, seed {seed}"
             );
             for label in cluster.running() {
@@ -85,6 +84,45 @@ fn forged_message_number_mutes_nobody() {
             }
             cluster.assert_delivered(secs(1));
         }
+    }
+}
+
+/// Checks that every reader gets the next message of `n1`, 30 s after the attack.
+fn assert_heard_after_30_s(cluster: &mut Cluster) {
+    cluster.run_for(secs(30));
+    cluster.publish("n1", "cache", "real");
+    cluster.run_for(secs(5));
+    for label in cluster.running() {
+        let last = cluster.received_by(&label).last().map(|(_, last)| last);
+        let is_real = matches!(last, Some(Received::Message(message)) if message.text() == "real");
+        assert!(is_real, "{label} has {last:?}");
+    }
+}
+
+#[test]
+fn number_that_is_forged_during_a_partition_mutes_nobody() {
+    for seed in few_seeds(1, 5) {
+        let (mut cluster, mut forger, _) = cluster_with_forger(seed);
+        cluster.run_for(secs(10));
+        cluster.isolate("n1");
+        let item = fragment(NEW, cluster.session("n1").to_u64(), MESSAGE, 1 << 19, b"\x01tforged");
+        forge(&mut cluster, &mut forger, &item);
+        cluster.run_for(secs(25));
+        cluster.heal();
+        cluster.expect_complete_within(secs(30));
+        assert_heard_after_30_s(&mut cluster);
+    }
+}
+
+/// Nobody forwards an answer, and no gap arises, so only the checkpoint of the reader tells the owner.
+#[test]
+fn forged_answer_mutes_nobody() {
+    for seed in few_seeds(1, 5) {
+        let (mut cluster, mut forger, _) = cluster_with_forger(seed);
+        cluster.run_for(secs(10));
+        let item = fragment(REQUESTED, cluster.session("n1").to_u64(), MESSAGE, 2, b"\x01tforged");
+        forge(&mut cluster, &mut forger, &item);
+        assert_heard_after_30_s(&mut cluster);
     }
 }
 
