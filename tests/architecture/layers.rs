@@ -15,7 +15,7 @@ const FORBIDDEN: [(&str, &str, &[&str]); 2] = [
     // A checker that knew the scenario could excuse whatever the scenario does.
     ("chisme-sim", "observers", &["conditions", "scenario"]),
     // A report is made from results, and simulates nothing.
-    ("chisme-sim", "report", &["conditions", "world", "faults", "observers", "cluster"]),
+    ("chisme-sim", "report", &["conditions", "world", "faults", "observers", "simulation"]),
 ];
 
 #[test]

@@ -7,7 +7,7 @@
 use std::sync::LazyLock;
 use std::time::Instant;
 
-use chisme_sim::{Cluster, secs};
+use chisme_sim::{Simulation, secs};
 
 fn main() {
     let asked = |what: &str| std::env::args().any(|argument| argument == what);
@@ -24,7 +24,7 @@ fn main() {
 }
 
 fn small() {
-    let mut cluster = Cluster::of(128, 1);
+    let mut cluster = Simulation::of(128, 1);
     cluster.run_for(secs(60));
     assert!(cluster.is_complete(), "128 nodes have found each other");
     let rest = rest(&mut cluster, 1_200);
@@ -34,7 +34,7 @@ fn small() {
 
 fn bootstrap() {
     let begun = busy();
-    let mut cluster = Cluster::of(1_000, 1);
+    let mut cluster = Simulation::of(1_000, 1);
     cluster.run_for(secs(60));
     let took = busy() - begun;
     report("1,000 nodes from one seed, 60 virtual seconds", took, "s", "< 60");
@@ -44,7 +44,7 @@ fn bootstrap() {
 }
 
 fn large() {
-    let mut cluster = Cluster::builder().nodes(1_000).seed(1).acquainted();
+    let mut cluster = Simulation::builder().nodes(1_000).rng_seed(1).acquainted();
     // After their start, the nodes exchange more datagrams than at rest.
     cluster.run_for(secs(120));
     assert!(cluster.is_complete(), "1,000 nodes know each other");
@@ -56,7 +56,7 @@ fn large() {
 fn huge() {
     let before = resident_mb();
     let begun = busy();
-    let mut cluster = Cluster::builder().nodes(10_000).seed(1).acquainted();
+    let mut cluster = Simulation::builder().nodes(10_000).rng_seed(1).acquainted();
     let took = busy() - begun;
     report("10,000 nodes that know each other, made in", took, "s", "-");
     report("10,000 nodes, resident before they run", resident_mb() - before, "MB", "-");
@@ -75,7 +75,7 @@ struct Rates {
     seconds: f64,
 }
 
-fn rest(cluster: &mut Cluster, virtual_seconds: u64) -> Rates {
+fn rest(cluster: &mut Simulation, virtual_seconds: u64) -> Rates {
     let (before, begun) = (cluster.event_count(), busy());
     cluster.run_for(secs(virtual_seconds));
     let took = busy() - begun;

@@ -12,7 +12,7 @@ use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use chisme_sim::{Cluster, Datagram, Setup};
+use chisme_sim::{Datagram, Setup, Simulation};
 use quinn_udp::{RecvMeta, Transmit, UdpSocketState};
 
 /// As in the program `chisme-sim`.
@@ -45,7 +45,7 @@ fn main() -> anyhow::Result<()> {
     let every = Duration::try_from_secs_f64(seconds)?;
     anyhow::ensure!(nodes > FIRST_TO_LEAVE, "a crowd has more than {FIRST_TO_LEAVE} nodes");
     let door = Door::open()?;
-    let mut cluster = Cluster::builder().nodes(nodes).configure(configure).acquainted();
+    let mut cluster = Simulation::builder().nodes(nodes).configure(configure).acquainted();
     let mut labels = BTreeMap::new();
     for label in cluster.running() {
         labels.insert(cluster.address(&label).ip(), label);

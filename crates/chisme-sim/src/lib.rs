@@ -6,31 +6,31 @@
 //!
 //! # What a test can use
 //!
-//! Failures to inject: [`crash`](Cluster::crash), [`restart`](Cluster::restart),
-//! [`leave`](Cluster::leave), [`freeze`](Cluster::freeze) and [`thaw`](Cluster::thaw);
-//! [`partition`](Cluster::partition), [`partition_oneway`](Cluster::partition_oneway),
-//! [`isolate`](Cluster::isolate), [`hold`](Cluster::hold), [`loss`](Cluster::loss) and
-//! [`heal`](Cluster::heal). [`move_to`](Cluster::move_to) gives a machine another address.
-//! [`begin_fault`](Cluster::begin_fault) and [`end_fault`](Cluster::end_fault) support all faults
+//! Failures to inject: [`kill`](Simulation::kill), [`crash`](Simulation::crash), [`restart`](Simulation::restart),
+//! [`leave`](Simulation::leave), [`freeze`](Simulation::freeze) and [`thaw`](Simulation::thaw);
+//! [`partition`](Simulation::partition), [`partition_oneway`](Simulation::partition_oneway),
+//! [`isolate`](Simulation::isolate), [`hold`](Simulation::hold), [`loss`](Simulation::loss) and
+//! [`heal`](Simulation::heal). [`move_to`](Simulation::move_to) gives a machine another address.
+//! [`begin_fault`](Simulation::begin_fault) and [`end_fault`](Simulation::end_fault) support all faults
 //! of scenario files: slow and small sockets, bad links, bridges, rolling restarts, wrong clocks,
 //! wrong DNS answers and attackers.
 //!
-//! State to read: [`snapshot_of`](Cluster::snapshot_of), [`health_of`](Cluster::health_of) and
-//! [`majority_of`](Cluster::majority_of) return what production returns. [`view_of`](Cluster::view_of), [`events_of`](Cluster::events_of),
-//! [`member`](Cluster::member) and [`counters`](Cluster::counters) tell more.
+//! State to read: [`snapshot_of`](Simulation::snapshot_of), [`health_of`](Simulation::health_of) and
+//! [`majority_of`](Simulation::majority_of) return what production returns. [`view_of`](Simulation::view_of), [`events_of`](Simulation::events_of),
+//! [`member`](Simulation::member) and [`counters`](Simulation::counters) tell more.
 //!
-//! Assertions: [`assert_view`](Cluster::assert_view),
-//! [`expect_view_within`](Cluster::expect_view_within),
-//! [`expect_complete_within`](Cluster::expect_complete_within),
-//! [`assert_never_down`](Cluster::assert_never_down), [`assert_quiet`](Cluster::assert_quiet).
+//! Assertions: [`assert_view`](Simulation::assert_view),
+//! [`expect_view_within`](Simulation::expect_view_within),
+//! [`expect_complete_within`](Simulation::expect_complete_within),
+//! [`assert_never_down`](Simulation::assert_never_down), [`assert_quiet`](Simulation::assert_quiet).
 //!
-//! [`events_of`](Cluster::events_of) returns the events of the protocol. In production, a service gets the same as
+//! [`events_of`](Simulation::events_of) returns the events of the protocol. In production, a service gets the same as
 //! `chisme::Event`s:
 //!
 //! ```
-//! use chisme_sim::{Cluster, proto::Event, secs};
+//! use chisme_sim::{Simulation, proto::Event, secs};
 //!
-//! let mut cluster = Cluster::builder().nodes(4).seed(7).formed();
+//! let mut cluster = Simulation::builder().nodes(4).rng_seed(7).formed();
 //! let read = cluster.events_of("n1").len();
 //! cluster.leave("n3");
 //! cluster.run_for(secs(5));
@@ -80,7 +80,7 @@ mod faults; // injects faults, and undoes them
 mod observers; // checks invariants, measures, and records the history
 
 // Layer 4: the API for tests.
-mod cluster; // a world with its faults and observers
+mod simulation; // a world with its faults and observers
 
 // Layer 5: experiments.
 mod lab; // runs scenarios: once, with many seeds, or until a failing one is small
@@ -91,13 +91,13 @@ pub mod report; // sums up the results of the lab
 pub use chisme_proto as proto;
 pub use chisme_proto::{DownCause, DownReason, Record, Service};
 pub use chisme_view::{Health, Instance, Member, Snapshot, select};
-pub use cluster::{Builder, Cluster, check, few_seeds, runs_all, seeds};
 pub use faults::FaultId;
 pub use lab::{
     Counts, HistoryPart, Judged, Live, Patience, Point, Progress, Results, Shrunk, Spread, Summary,
     Sweep, judge_targets, no_longer_missed, outcome, run, shrink, swarm, worst,
 };
 pub use observers::describe_cause;
+pub use simulation::{Simulation, SimulationBuilder, check, few_seeds, runs_all, seeds};
 pub use world::{Datagram, Network, ProcessLog, Setup, describe, dissect, keys};
 
 use std::time::Duration;

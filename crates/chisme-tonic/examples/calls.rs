@@ -13,14 +13,20 @@
 //! so that the example needs no code generator.
 
 use std::error::Error;
+use std::io;
 use std::time::Duration;
 
 use chisme::{Cluster, Cookie, Service};
-use tonic::transport::{Endpoint, Server};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tonic::codegen::tokio_stream::Stream;
+use tonic::transport::server::{Connected, TcpIncoming};
+use tonic::transport::{Channel, Endpoint, Server};
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
 
 const USAGE: &str = "usage: calls NAME@HOST SERVICE:PORT SERVICE_TO_CALL [SEED...]";
+
+const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -38,9 +44,32 @@ async fn main() -> Result<(), Box<dyn Error>> {
     }
     let cluster = builder.start().await?;
 
-    let registered = cluster.register(Service::new(service, port)).await?;
+    // On all addresses: the others use the one that this node advertises.
+    let incoming = TcpIncoming::bind(([0, 0, 0, 0], port).into())?;
+    let calls =
+        call(&cluster, &callee, |endpoint| endpoint.connect_lazy(), |line| println!("{line}"));
+    tokio::select! {
+        () = calls => {}
+        ended = serve(&cluster, Service::new(service, port), incoming, asked_to_end) => ended?,
+    }
+    cluster.leave().await;
+    Ok(())
+}
+
+/// Offers a service until `end`, and finishes the calls in progress. `tests/partitions.rs` runs this function and the next
+/// under simulated faults.
+pub(crate) async fn serve<Io>(
+    cluster: &Cluster,
+    service: Service,
+    incoming: impl Stream<Item = io::Result<Io>>,
+    end: impl Future<Output = ()>,
+) -> Result<(), Box<dyn Error>>
+where
+    Io: AsyncRead + AsyncWrite + Connected + Send + Unpin + 'static,
+{
+    let registered = cluster.register(service).await?;
     let drained = async move {
-        asked_to_end.await;
+        end.await;
         if registered.drain().await.is_ok() {
             // Until then, the others may send new calls.
             tokio::time::sleep(Duration::from_secs(1)).await;
@@ -48,26 +77,25 @@ async fn main() -> Result<(), Box<dyn Error>> {
     };
     let (_, health) = tonic_health::server::health_reporter();
     let server = Server::builder().add_service(health);
-    // On all addresses: the others use the one that this node advertises.
-    let server = server.serve_with_shutdown(([0, 0, 0, 0], port).into(), drained);
+    Ok(server.serve_with_incoming_shutdown(incoming, drained).await?)
+}
 
-    let channel = chisme_tonic::channel_with(&cluster, &callee, |addr| {
-        Ok(Endpoint::from_shared(format!("http://{addr}"))?.timeout(Duration::from_secs(1)))
-    });
+/// Calls a service every second.
+pub(crate) async fn call(
+    cluster: &Cluster,
+    callee: &str,
+    connect: fn(Endpoint) -> Channel,
+    mut say: impl FnMut(String),
+) {
+    let endpoint =
+        |addr| Ok(Endpoint::from_shared(format!("http://{addr}"))?.timeout(CALL_TIMEOUT));
+    let channel = chisme_tonic::channel_with_connector(cluster, callee, endpoint, connect);
     let mut client = HealthClient::new(channel);
-    let calls = async {
-        loop {
-            match client.check(HealthCheckRequest::default()).await {
-                Ok(_) => println!("{callee} answers"),
-                Err(error) => println!("{callee}: {}", error.message()),
-            }
-            tokio::time::sleep(Duration::from_secs(1)).await;
+    loop {
+        match client.check(HealthCheckRequest::default()).await {
+            Ok(_) => say(format!("{callee} answers")),
+            Err(error) => say(format!("{callee}: {}", error.message())),
         }
-    };
-    tokio::select! {
-        () = calls => {}
-        ended = server => ended?, // after the calls in progress
+        tokio::time::sleep(Duration::from_secs(1)).await;
     }
-    cluster.leave().await;
-    Ok(())
 }

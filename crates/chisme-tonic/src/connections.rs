@@ -1,21 +1,27 @@
 //! Closes the connections to members that go down, so that no request waits for a silent one.
 
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::task::{Context, Poll, Waker};
 
 use chisme::{Event, Events, Session};
 use hyper::rt::Executor;
 use tokio::sync::watch;
+use tokio::task::unconstrained;
 use tonic::transport::{Channel, Endpoint};
 
 /// The members, and what closes the connections to them.
 type Open = Arc<Mutex<Vec<(Session, watch::Sender<bool>)>>>;
+
+/// Makes the channel of an endpoint, which connects at its first request.
+pub(crate) type Connect = Box<dyn Fn(Endpoint) -> Channel + Send>;
 
 /// Opens connections, and closes them.
 pub(crate) struct Connections {
     open: Open,
     /// None as soon as [`close_downs`] reads them.
     events: Option<Events>,
+    connect: Connect,
 }
 
 /// A channel to one instance.
@@ -33,20 +39,27 @@ impl Connection {
 }
 
 impl Connections {
-    pub(crate) fn new(events: Events) -> Self {
-        Self { open: Arc::default(), events: Some(events) }
+    pub(crate) fn new(events: Events, connect: Connect) -> Self {
+        Self { open: Arc::default(), events: Some(events), connect }
     }
 
     /// Returns a connection that opens at the first request, and that closes when the member goes down.
     pub(crate) fn open(&mut self, endpoint: Endpoint, member: Session) -> Connection {
         let (close, closed) = watch::channel(false);
         self.open.lock().unwrap_or_else(PoisonError::into_inner).push((member, close));
-        if let Some(events) = self.events.take() {
+        if let Some(mut events) = self.events.take() {
+            // The stream is older than this connection. Its past may show the member as down or unknown.
+            while let Poll::Ready(Some(_)) = poll_once(events.next()) {}
             tokio::spawn(close_downs(events, Arc::clone(&self.open)));
         }
-        let channel = endpoint.executor(UntilClosed(closed.clone())).connect_lazy();
+        let channel = (self.connect)(endpoint.executor(UntilClosed(closed.clone())));
         Connection { channel, closed }
     }
+}
+
+/// Returns what the future returns without waiting.
+pub(crate) fn poll_once<T>(future: impl Future<Output = T>) -> Poll<T> {
+    pin!(unconstrained(future)).poll(&mut Context::from_waker(Waker::noop()))
 }
 
 /// Runs until the node has stopped, or the channel and all its connections are gone.
@@ -85,6 +98,7 @@ impl Executor<Task> for UntilClosed {
         let mut closed = self.0.clone();
         tokio::spawn(async move {
             tokio::select! {
+                biased;
                 () = task => {}
                 Ok(_) = closed.wait_for(|is_closed| *is_closed) => {}
             }

@@ -24,21 +24,20 @@ use std::fmt;
 use std::future::{Future, poll_fn};
 use std::iter::successors;
 use std::net::SocketAddr;
-use std::pin::{Pin, pin};
+use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll};
 
 use chisme::select::{self, Candidate};
 use chisme::{Cluster, Instance, Member, ServiceWatch, Session};
 use hyper::body::{Bytes, Frame, SizeHint};
-use tokio::task::unconstrained;
 use tonic::body::Body;
-use tonic::transport::{Endpoint, Error};
+use tonic::transport::{Channel, Endpoint, Error};
 use tonic::{Code, ConnectError, Status, TimeoutExpired};
 use tower::Service;
 use tower::buffer::error::Closed;
 
-use crate::connections::{Connection, Connections};
+use crate::connections::{Connection, Connections, poll_once};
 
 /// A gRPC channel to all instances of a service. Clones share the connections.
 #[derive(Clone)]
@@ -113,10 +112,22 @@ pub fn channel_with(
     service: &str,
     endpoint: impl Fn(SocketAddr) -> Result<Endpoint, Error> + Send + 'static,
 ) -> ServiceChannel {
+    channel_with_connector(cluster, service, endpoint, |endpoint| endpoint.connect_lazy())
+}
+
+/// Like [`channel_with`], with sockets of your own, such as those of turmoil in a [simulation](chisme::testing).
+///
+/// `connect` makes the channel of one instance: `|endpoint| endpoint.connect_with_connector_lazy(connector)`.
+pub fn channel_with_connector(
+    cluster: &Cluster,
+    service: &str,
+    endpoint: impl Fn(SocketAddr) -> Result<Endpoint, Error> + Send + 'static,
+    connect: impl Fn(Endpoint) -> Channel + Send + 'static,
+) -> ServiceChannel {
     let targets = Targets {
         instances: cluster.watch(service),
         endpoint: Box::new(endpoint),
-        connections: Connections::new(cluster.events()),
+        connections: Connections::new(cluster.events(), Box::new(connect)),
         found: Vec::new(),
     };
     ServiceChannel { service: service.into(), targets: Arc::new(Mutex::new(targets)) }
@@ -182,11 +193,6 @@ impl ServiceChannel {
         let chosen = select::weighted(&left)?;
         Some((chosen.instance.member.session, chosen.connection.clone()))
     }
-}
-
-/// Returns what the future returns without waiting.
-fn poll_once<T>(future: impl Future<Output = T>) -> Poll<T> {
-    pin!(unconstrained(future)).poll(&mut Context::from_waker(Waker::noop()))
 }
 
 /// Returns the error and its sources, the nearest first.

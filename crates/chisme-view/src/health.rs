@@ -32,6 +32,7 @@ pub struct Health {
 
 impl Health {
     /// Returns the health of a node at the time `now` of [`Connectivity::last_heard`].
+    #[doc(hidden)]
     pub fn new(snapshot: &Snapshot, reach: Connectivity, now: Instant) -> Self {
         let departed = snapshot.departed().iter();
         Self {

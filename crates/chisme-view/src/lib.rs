@@ -10,8 +10,8 @@
 
 // The modules, from the bottom up. Each imports only lower layers (`tests/architecture`).
 
-// Layer 1: the round-trip times that all members share.
-mod rtt;
+// Layer 1: the round-trip times and random numbers that all members share.
+mod context;
 
 // Layer 2: one member.
 mod member;
@@ -31,8 +31,8 @@ mod health;
 pub mod json;
 
 pub use chisme_proto::{DownCause, DownReason, Endpoints, Record, Service};
+pub use context::NodeContext;
 pub use health::Health;
 pub use instance::Instance;
 pub use member::Member;
-pub use rtt::RoundTrips;
 pub use snapshot::Snapshot;

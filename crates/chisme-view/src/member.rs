@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use chisme_proto::{DownCause, Endpoints, MemberState, MemberView, NodeName, Record, Session};
 
-use crate::RoundTrips;
+use crate::NodeContext;
 
 /// One member, as this node sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,12 +31,13 @@ pub struct Member {
     pub is_local: bool,
     /// Its tags and services. Empty if the member is not up.
     pub record: Arc<Record>,
-    pub(crate) rtts: RoundTrips,
+    pub(crate) context: NodeContext,
 }
 
 impl Member {
     /// Returns a member as a node sees it. `since` is the time of [`MemberView::since`].
-    pub fn new(view: MemberView, since: SystemTime, rtts: &RoundTrips) -> Self {
+    #[doc(hidden)]
+    pub fn new(view: MemberView, since: SystemTime, context: &NodeContext) -> Self {
         Self {
             name: view.name,
             state: view.state,
@@ -48,7 +49,7 @@ impl Member {
             since,
             is_local: false,
             record: view.record,
-            rtts: rtts.clone(),
+            context: context.clone(),
         }
     }
 
@@ -80,7 +81,7 @@ impl Member {
             since: SystemTime::UNIX_EPOCH + Duration::from_millis(unix_millis),
             is_local: false,
             record: Record::nothing(),
-            rtts: RoundTrips::default(),
+            context: NodeContext::new(unix_millis),
         }
     }
 
@@ -91,7 +92,7 @@ impl Member {
     /// None for this node itself, for members that are not up, and until the first probe of the
     /// member. That probe may take as many probe periods as there are members. `Cluster::ping` measures at once.
     pub fn rtt(&self) -> Option<Duration> {
-        self.rtts.of(self.session)
+        self.context.rtt(self.session)
     }
 
     /// Returns which addresses it has: `ipv4`, `ipv6`, `dual` or `none`.

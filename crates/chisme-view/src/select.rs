@@ -65,6 +65,8 @@ pub fn oldest<C: Candidate>(candidates: &[C]) -> Option<&C> {
 
 /// Returns one candidate at random, in proportion to the weights. Suspected members may not answer, so they are chosen
 /// only if there are no others. None if all weights are 0.
+///
+/// The random numbers come from the node whose view the candidates are from, so a simulated run repeats.
 pub fn weighted<C: Candidate>(candidates: &[C]) -> Option<&C> {
     let mut trusted = Vec::new();
     for one in candidates {
@@ -83,7 +85,8 @@ fn by_weight<C: Candidate>(candidates: &[C]) -> Option<&C> {
     if total == 0 {
         return None;
     }
-    at_weight(candidates, rand::rng().random_range(0..total))
+    let at = candidates[0].member().context.rng().random_range(0..total);
+    at_weight(candidates, at)
 }
 
 /// Returns the candidate at position `at`, if each takes as many positions as its weight.

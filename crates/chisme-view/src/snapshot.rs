@@ -11,80 +11,57 @@ use crate::{Instance, Member, select};
 pub struct Snapshot {
     members: Vec<Member>,
     departed: Vec<Member>,
-    local: usize,
+    /// This node. It is in one of the two lists, too.
+    local: Member,
 }
 
 impl Snapshot {
     /// Returns a snapshot of this node and the other members that it knows.
     pub fn new(local: Member, others: impl IntoIterator<Item = Member>) -> Self {
-        let name = local.name.clone();
-        let mut members = vec![Member { is_local: true, ..local }];
-        let mut departed = Vec::new();
+        let local = Member { is_local: true, ..local };
+        let mut all = vec![local.clone()];
         for other in others {
-            if other.name == name {
-                continue;
-            }
-            let other = Member { is_local: false, ..other };
-            if other.state.is_up() {
-                members.push(other);
-            } else {
-                departed.push(other);
+            if other.name != local.name {
+                all.push(Member { is_local: false, ..other });
             }
         }
-        members.sort_by(|a, b| a.name.cmp(&b.name));
-        departed.sort_by(|a, b| a.name.cmp(&b.name));
-        let local = members.partition_point(|member| member.name < name);
+        all.sort_by(|a, b| a.name.cmp(&b.name));
+        let (members, departed) = all.into_iter().partition(|member| member.state.is_up());
         Self { members, departed, local }
     }
 
     /// Adds a member, or replaces what was known of the member of this name.
     pub fn set(&mut self, member: Member) {
-        if member.name == self.local().name {
-            self.members[self.local] = Member { is_local: true, ..member };
-            return;
+        let member = Member { is_local: member.name == self.local.name, ..member };
+        if member.is_local {
+            self.local = member.clone();
         }
-        let member = Member { is_local: false, ..member };
-        if member.state.is_up()
-            && let Ok(place) = find(&self.members, &member.name)
-        {
-            // Removing and inserting it would move thousands of others twice.
-            self.members[place] = member;
-            return;
-        }
-        self.remove(&member.name);
-        if !member.state.is_up() {
-            let place = self.departed.partition_point(|other| other.name < member.name);
-            self.departed.insert(place, member);
-            return;
-        }
-        let place = self.members.partition_point(|other| other.name < member.name);
-        self.members.insert(place, member);
-        if place <= self.local {
-            self.local += 1;
+        let (list, other_list) = if member.state.is_up() {
+            (&mut self.members, &mut self.departed)
+        } else {
+            (&mut self.departed, &mut self.members)
+        };
+        remove(other_list, &member.name);
+        match find(list, &member.name) {
+            Ok(place) => list[place] = member,
+            Err(place) => list.insert(place, member),
         }
     }
 
     /// Removes another member, of which nothing is known any more.
     pub fn remove(&mut self, name: &NodeName) {
-        if let Ok(place) = find(&self.departed, name) {
-            self.departed.remove(place);
-        }
-        if let Ok(place) = find(&self.members, name)
-            && place != self.local
-        {
-            self.members.remove(place);
-            if place < self.local {
-                self.local -= 1;
-            }
+        if *name != self.local.name {
+            remove(&mut self.members, name);
+            remove(&mut self.departed, name);
         }
     }
 
-    /// Returns this node.
+    /// Returns this node. Once it has begun to leave or has stopped, it is not up, and has no tags or services.
     pub fn local(&self) -> &Member {
-        &self.members[self.local]
+        &self.local
     }
 
-    /// Returns the members that are up (alive or suspect), sorted by name. This node is one of them.
+    /// Returns the members that are up (alive or suspect), sorted by name. This node is one of them while it runs.
     pub fn members(&self) -> &[Member] {
         &self.members
     }
@@ -120,8 +97,10 @@ impl Snapshot {
     ///
     /// It can lead if every node of the cluster can do the job. If only some can, let them register a service, and take
     /// the [oldest](select::oldest) of its [`instances`](Self::instances).
-    pub fn oldest(&self) -> &Member {
-        select::oldest(&self.members).expect("this node is a member")
+    ///
+    /// None if this node has stopped and knew no other.
+    pub fn oldest(&self) -> Option<&Member> {
+        select::oldest(&self.members)
     }
 
     /// Returns the running instances of a service on members that are up: first that of this node,
@@ -157,6 +136,12 @@ fn find(members: &[Member], name: &NodeName) -> Result<usize, usize> {
     members.binary_search_by(|member| member.name.cmp(name))
 }
 
+fn remove(members: &mut Vec<Member>, name: &NodeName) {
+    if let Ok(place) = find(members, name) {
+        members.remove(place);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use chisme_proto::{Record, Service};
@@ -170,7 +155,10 @@ mod tests {
         for me in &all {
             let others = all.iter().filter(|member| member.name != me.name).cloned();
             let snapshot = Snapshot::new(me.clone(), others);
-            assert_eq!((snapshot.oldest().name.local(), snapshot.live()), ("b", 3));
+            assert_eq!(
+                (snapshot.oldest().map(|one| one.name.local()), snapshot.live()),
+                (Some("b"), 3)
+            );
             assert_eq!(snapshot.local().name, me.name);
             assert_eq!(snapshot.others().count(), 2);
         }

@@ -15,7 +15,7 @@ use chisme::{Cluster, Cookie, Service, ServiceStatus, select, shutdown_signal};
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
-    let mut asked_to_end = pin!(shutdown_signal());
+    let asked_to_end = shutdown_signal();
     let mut args = std::env::args().skip(1);
     let name = args.next().context("usage: billing NAME@HOST PORT [SEED...]")?;
     let port: u16 = args.next().context("the port of the service is missing")?.parse()?;
@@ -24,8 +24,17 @@ async fn main() -> anyhow::Result<()> {
     for seed in args {
         builder = builder.seed(&seed);
     }
-    let cluster = builder.start().await?;
+    run(builder.start().await?, port, asked_to_end, |line| println!("{line}")).await
+}
 
+/// Runs the service until `end`. `tests/testkit` calls this function under simulated partitions.
+pub(crate) async fn run(
+    cluster: Cluster,
+    port: u16,
+    end: impl Future<Output = ()>,
+    mut say: impl FnMut(String),
+) -> anyhow::Result<()> {
+    let mut end = pin!(end);
     // Other nodes see the service but do not use it yet.
     let billing = Service::new("billing", port).version("2.3").status(ServiceStatus::Starting);
     let registered = cluster.register(billing).await?;
@@ -35,13 +44,14 @@ async fn main() -> anyhow::Result<()> {
     let mut instances = cluster.watch("billing");
     loop {
         tokio::select! {
-            () = &mut asked_to_end => break,
+            biased;
+            () = &mut end => break,
             found = instances.next() => {
                 let Some(found) = found else { break };
                 for customer in ["ada", "grace", "barbara"] {
                     let owner = select::owner(&found, customer);
                     let owner = owner.map(|instance| instance.member.name.as_str());
-                    println!("{customer} belongs to {}", owner.unwrap_or("nobody"));
+                    say(format!("{customer} belongs to {}", owner.unwrap_or("nobody")));
                 }
             }
         }

@@ -21,7 +21,7 @@ use anyhow::Context;
 use chisme::{Cluster, Cookie, Received, shutdown_signal};
 
 /// The store: a folder with a file for each value. Think of a slow database.
-struct Store(PathBuf);
+pub(crate) struct Store(pub(crate) PathBuf);
 
 impl Store {
     fn read(&self, key: &str) -> io::Result<String> {
@@ -60,7 +60,7 @@ fn read_all(cache: &mut HashMap<String, String>, store: &Store) -> io::Result<us
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     // Before the first wait: a signal that comes earlier ends the process at once.
-    let mut asked_to_end = pin!(shutdown_signal());
+    let asked_to_end = shutdown_signal();
     let mut args = std::env::args().skip(1);
     let folder = args.next().context("usage: cache FOLDER NAME@HOST [SEED...]")?;
     let name = args.next().context("the name of the node is missing")?;
@@ -71,8 +71,18 @@ async fn main() -> anyhow::Result<()> {
     for seed in args {
         builder = builder.seed(&seed);
     }
-    let cluster = builder.start().await?;
+    run(builder.start().await?, store, asked_to_end, |line| println!("{line}")).await
+}
 
+/// Runs the service until `end`. `tests/testkit` calls this function under simulated partitions.
+pub(crate) async fn run(
+    cluster: Cluster,
+    store: Store,
+    end: impl Future<Output = ()>,
+    mut say: impl FnMut(String),
+) -> anyhow::Result<()> {
+    let mut end = pin!(end);
+    let name = cluster.name().as_str();
     // Subscribe before the first value is cached.
     let mut changes = cluster.subscribe("cache");
     let mut cache = HashMap::new();
@@ -81,21 +91,22 @@ async fn main() -> anyhow::Result<()> {
     loop {
         tokio::select! {
             biased;
-            () = &mut asked_to_end => break,
-            Some(change) = changes.next() => match change {
-                Received::Message(message) => _ = cache.remove(&*message.text()),
-                Received::Missed => {
-                    println!("{name} clears its cache: messages may be missing");
+            () = &mut end => break,
+            change = changes.next() => match change {
+                None => break,
+                Some(Received::Message(message)) => _ = cache.remove(&*message.text()),
+                Some(Received::Missed) => {
+                    say(format!("{name} clears its cache: messages may be missing"));
                     cache.clear();
                 }
             },
             _ = second.tick() => {
                 let outdated = read_all(&mut cache, &store)?;
-                println!("{name} has {} values, {outdated} outdated", cache.len());
+                say(format!("{name} has {} values, {outdated} outdated", cache.len()));
                 number += 1;
-                store.write(&name, &format!("{number}"))?;
-                if let Err(error) = cluster.publish("cache", name.as_str()).await {
-                    println!("{name}: {error}");
+                store.write(name, &format!("{number}"))?;
+                if let Err(error) = cluster.publish("cache", name).await {
+                    say(format!("{name}: {error}"));
                 }
             }
         }

@@ -6,7 +6,7 @@ use chisme::seed::{Contact, SeedError, SeedFuture, SeedSource};
 use chisme::{Cluster, Cookie};
 
 /// Runs a shell command for each look-up.
-struct Command(String);
+pub(crate) struct Command(pub(crate) String);
 
 impl SeedSource for Command {
     fn name(&self) -> String {
@@ -37,14 +37,23 @@ async fn main() -> anyhow::Result<()> {
         .seed_source(Command(command))
         .start()
         .await?;
+    run(cluster, asked_to_end, |line| println!("{line}")).await;
+    Ok(())
+}
+
+/// Reports all events until `end`. `tests/testkit` calls this function on a simulated network.
+pub(crate) async fn run(
+    cluster: Cluster,
+    end: impl Future<Output = ()> + Send + 'static,
+    mut say: impl FnMut(String),
+) {
     let node = cluster.clone();
     tokio::spawn(async move {
-        asked_to_end.await;
+        end.await;
         node.leave().await; // then the loop below ends
     });
     let mut events = cluster.events();
     while let Some(event) = events.next().await {
-        println!("{event:?}");
+        say(format!("{event:?}"));
     }
-    Ok(())
 }

@@ -10,7 +10,7 @@
 //! curl --location localhost:8001/customers/ada
 //! ```
 
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use anyhow::Context;
@@ -18,6 +18,7 @@ use axum::extract::{Path, RawQuery, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::get;
+use axum::serve::Listener;
 use axum::{Json, Router};
 use chisme::{Cluster, Cookie, Registration, Service, select, shutdown_signal};
 
@@ -37,17 +38,25 @@ async fn main() -> anyhow::Result<()> {
         builder = builder.seed(&seed);
     }
     let cluster = builder.start().await?;
+    // On all addresses: the others use the one that this node advertises.
+    let listener = tokio::net::TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).await?;
+    println!("{name} serves http://127.0.0.1:{port}/peers");
+    run(cluster, listener, asked_to_end).await
+}
 
+/// Runs the service until `end`. `tests/testkit` calls this function under simulated partitions.
+pub(crate) async fn run(
+    cluster: Cluster,
+    listener: impl Listener<Addr = SocketAddr>,
+    end: impl Future<Output = ()> + Send + 'static,
+) -> anyhow::Result<()> {
     let routes = Router::new()
         .route("/customers/{id}", get(customer))
         .route("/peers", get(peers))
         .route("/ready", get(ready))
         .with_state(cluster.clone());
-    // On all addresses: the others use the one that this node advertises.
-    let listener = tokio::net::TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).await?;
-    let registered = cluster.register(Service::new(SERVICE, port)).await?;
-    println!("{name} serves http://127.0.0.1:{port}/peers");
-    let drained = drained(asked_to_end, registered);
+    let registered = cluster.register(Service::new(SERVICE, listener.local_addr()?.port())).await?;
+    let drained = drained(end, registered);
     axum::serve(listener, routes).with_graceful_shutdown(drained).await?;
 
     // Without this, the peers would detect a failure.
@@ -87,9 +96,9 @@ async fn ready(State(cluster): State<Cluster>) -> StatusCode {
     }
 }
 
-/// Waits for SIGTERM or Ctrl-C, and then until the others send no more requests.
-async fn drained(asked_to_end: impl Future<Output = ()>, registered: Registration) {
-    asked_to_end.await;
+/// Waits for the end, and then until the others send no more requests.
+async fn drained(end: impl Future<Output = ()>, registered: Registration) {
+    end.await;
     if registered.drain().await.is_ok() {
         tokio::time::sleep(Duration::from_secs(1)).await;
     }

@@ -24,7 +24,7 @@ const PORT: u16 = 8080;
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
-    let mut asked_to_end = pin!(shutdown_signal());
+    let asked_to_end = shutdown_signal();
     let mut args = std::env::args().skip(1);
     let name = args.next().context("usage: shard_owner NAME@HOST [SEED...]")?;
     let cookie = Cookie::new(&std::env::var("CHISME_COOKIE").context("set CHISME_COOKIE")?)?;
@@ -32,26 +32,40 @@ async fn main() -> anyhow::Result<()> {
     for seed in args {
         builder = builder.seed(&seed);
     }
-    let cluster = builder.start().await?;
+    run(builder.start().await?, asked_to_end, |line| println!("{line}")).await
+}
+
+/// Runs the service until `end`. `tests/testkit` calls this function under simulated partitions.
+pub(crate) async fn run(
+    cluster: Cluster,
+    end: impl Future<Output = ()>,
+    mut say: impl FnMut(String),
+) -> anyhow::Result<()> {
+    let mut end = pin!(end);
     let _registered = cluster.register(Service::new(SERVICE, PORT)).await?;
 
     let mut owned = BTreeSet::new();
     let mut owners = cluster.watch(SERVICE);
     loop {
         tokio::select! {
+            biased;
+            () = &mut end => break,
             found = owners.next() => match found {
-                Some(owners) => owned = rebalance(&owners, owned),
+                Some(owners) => owned = rebalance(&owners, owned, &mut say),
                 None => return Ok(()),
             },
-            () = &mut asked_to_end => break,
         }
     }
     cluster.leave().await;
     Ok(())
 }
 
-/// Returns the shards that this node owns, and prints which ones it has gained and lost.
-fn rebalance(owners: &[Instance], before: BTreeSet<u64>) -> BTreeSet<u64> {
+/// Returns the shards that this node owns, and says which ones it has gained and lost.
+fn rebalance(
+    owners: &[Instance],
+    before: BTreeSet<u64>,
+    say: &mut impl FnMut(String),
+) -> BTreeSet<u64> {
     // The first owns the shard, the second has a copy.
     let has = |shard: &u64, place: usize| {
         let ranked = select::ranked(owners, shard.to_be_bytes());
@@ -63,7 +77,9 @@ fn rebalance(owners: &[Instance], before: BTreeSet<u64>) -> BTreeSet<u64> {
         let lost: Vec<_> = before.difference(&now).collect();
         let copies = (0..SHARDS).filter(|shard| has(shard, 1)).count();
         let (owners, owned) = (owners.len(), now.len());
-        println!("{owners} nodes: {owned} shards and {copies} copies here, +{gained:?} -{lost:?}");
+        say(format!(
+            "{owners} nodes: {owned} shards and {copies} copies here, +{gained:?} -{lost:?}"
+        ));
     }
     now
 }

@@ -81,7 +81,7 @@ pub(crate) fn may_lead(snapshot: &Snapshot, majority: bool) -> bool {
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
-    let mut asked_to_end = pin!(shutdown_signal());
+    let asked_to_end = shutdown_signal();
     let mut args = std::env::args().skip(1);
     let path = args.next().context("usage: singleton STORE NAME@HOST [SEED...]")?;
     let name = args.next().context("the name of the node is missing")?;
@@ -90,19 +90,31 @@ async fn main() -> anyhow::Result<()> {
     for seed in args {
         builder = builder.seed(&seed);
     }
-    let cluster = builder.start().await?;
+    run(builder.start().await?, Path::new(&path), asked_to_end, |line| println!("{line}")).await
+}
+
+/// Runs the service until `end`. `tests/testkit` calls this function under simulated partitions.
+pub(crate) async fn run(
+    cluster: Cluster,
+    store: &Path,
+    end: impl Future<Output = ()>,
+    mut say: impl FnMut(String),
+) -> anyhow::Result<()> {
+    let mut end = pin!(end);
+    let name = cluster.name();
     let _registered = cluster.register(Service::new(JOB, 0)).await?;
     let majority = cluster.majority_of(3).await?;
-    let mut store = Store::open(Path::new(&path))?;
+    let mut store = Store::open(store)?;
     let mut token = None;
     loop {
         tokio::select! {
-            () = &mut asked_to_end => break,
+            biased;
+            () = &mut end => break,
             () = tokio::time::sleep(Duration::from_millis(500)) => {}
         }
         if !may_lead(&cluster.snapshot(), majority.holds()) {
             if token.take().is_some() {
-                println!("{name} stops: it is not the leader any more");
+                say(format!("{name} stops: it is not the leader any more"));
             }
             continue;
         }
@@ -111,9 +123,9 @@ async fn main() -> anyhow::Result<()> {
             None => *token.insert(store.issue_token()?),
         };
         match store.work(held) {
-            Ok(done) => println!("{name} has done piece {done}, with token {held}"),
+            Ok(done) => say(format!("{name} has done piece {done}, with token {held}")),
             Err(error) => {
-                println!("{name} stops: {error}");
+                say(format!("{name} stops: {error}"));
                 token = None;
             }
         }

@@ -14,6 +14,7 @@
 //! let mut events = cluster.events();
 //! while let Some(event) = events.next().await {
 //!     match event {
+//!         Event::Snapshot(view) => view.others().for_each(|member| println!("{} is up", member.name)),
 //!         Event::Up(member) => println!("{} is up", member.name),
 //!         Event::Down(member) | Event::Left(member) => println!("{} is gone", member.name),
 //!         _ => {}
@@ -28,7 +29,9 @@
 //! [`Builder`] has the settings and starts a node. [`Cluster`] is the handle to it: it changes tags and services, and
 //! gives the current [`Snapshot`] of members and the [`Events`] that change it. [`ServiceWatch`] follows the instances of
 //! one service, and [`Messages`] tell all members something. [`select`] chooses among members and instances. [`Health`] and [`Majority`] tell how well this node
-//! reaches others. [`seed`] finds first contacts.
+//! reaches others. [`seed`] finds first contacts, [`keys`] rotates the cookie, and [`status`] has diagnostics.
+//!
+//! [`testing`] runs your service under simulated network partitions.
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
@@ -41,41 +44,45 @@ mod system; // threads, timer, signals
 mod net; // UDP, TCP, ICMP, interfaces
 pub mod seed; // first contacts, from DNS and other sources
 
-// Layer 3: what the driver publishes and handles read.
+// Layer 3: the one seam between a node and its host.
+mod platform;
+
+// Layer 4: simulated hosts, and what the driver publishes and handles read.
+pub mod testing;
 mod view; // snapshots, events, status, message queues
 
-// Layer 4: reports for operators.
+// Layer 5: reports for operators.
 mod telemetry; // logs, metrics
 
-// Layer 5: the task that runs the state machine of `chisme-proto`.
+// Layer 6: the task that runs the state machine of `chisme-proto`.
 mod driver;
 
-// Layer 6: the API for services.
+// Layer 7: the API for services.
 mod cluster; // the builder and the handle
 
-pub use chisme_proto as proto;
+// Layer 8: the parts of that API that few services need.
+pub mod keys;
+pub mod status;
+
 pub use chisme_proto::{
-    ClusterName, ContactReport, ContactResult, Cookie, CookieError, Counters, DEFAULT_PORT,
-    Detector, DownCause, DownReason, Encryption, Endpoints, IpNet, KeyId, KeyReport,
-    MAX_ACCEPTED_KEYS, MAX_RECORD_BYTES, MemberKeys, MemberState, Message, NameError, NameKind,
-    NodeName, NodeState, NodeStatus, PORT_SPAN, Preset, PublishError, Received, Record, RecordEdit,
-    RecordError, Refusal, Rejection, SeedCadence, Service, ServiceStatus, Session, Sibling,
-    StopReason, VersionRange,
+    Cookie, CookieError, DEFAULT_PORT, Detector, DownCause, DownReason, Encryption, Endpoints,
+    IpNet, MAX_RECORD_BYTES, MemberState, Message, NameError, NameKind, NodeName, NodeState,
+    Preset, PublishError, Received, Record, RecordError, Service, ServiceStatus, Session,
 };
 #[cfg(feature = "serde")]
 pub use chisme_view::json;
 pub use chisme_view::{Health, Instance, Member, Snapshot, select};
 pub use cluster::builder::{Builder, StartError};
 pub use cluster::event_stream::Events;
-pub use cluster::handle::{Cluster, ConnectError, ConnectReport, PingError, Stopped, WaitError};
-pub use cluster::keys::KeyError;
+pub use cluster::handle::{Cluster, ConnectError, Stopped};
 pub use cluster::messages::Messages;
 pub use cluster::quorum::Majority;
 pub use cluster::record::ChangeError;
 pub use cluster::registration::Registration;
-pub use cluster::services::{ServiceChange, ServiceWatch, WaitForServicesError};
+pub use cluster::services::{ServiceChange, ServiceWatch};
 #[cfg(feature = "tower")]
 pub use cluster::tower_discover::Discovery;
+pub use cluster::waiting::WaitError;
 /// For the program `chisme`.
 #[doc(hidden)]
 pub use net::address_watch::AddressWatch;
@@ -83,8 +90,7 @@ pub use system::signals::shutdown_signal;
 /// For the program `chisme`.
 #[doc(hidden)]
 pub use system::thread::in_background;
-pub use view::event::Event;
-pub use view::status::{KeyUse, Status};
+pub use view::event::{Event, StopReason};
 
 /// The examples of the guide are tested.
 #[cfg(doctest)]

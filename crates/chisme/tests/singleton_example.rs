@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use chisme::Service;
-use chisme_sim::{Cluster, few_seeds, millis, secs};
+use chisme_sim::{Simulation, few_seeds, millis, secs};
 
 #[expect(dead_code, reason = "the tests use only the function that decides")]
 #[path = "../examples/singleton.rs"]
@@ -13,7 +13,7 @@ const NODES: usize = 5;
 const STEP: Duration = millis(50);
 
 /// Returns the nodes that would do the job.
-fn leaders(cluster: &Cluster) -> Vec<String> {
+fn leaders(cluster: &Simulation) -> Vec<String> {
     let leads = |node: &String| {
         let majority = cluster.majority_of(node, NODES);
         singleton::may_lead(&cluster.snapshot_of(node), majority)
@@ -21,9 +21,9 @@ fn leaders(cluster: &Cluster) -> Vec<String> {
     cluster.running().into_iter().filter(leads).collect()
 }
 
-fn with_leader(seed: u64) -> (Cluster, String) {
+fn with_leader(seed: u64) -> (Simulation, String) {
     let job = Service::new(singleton::JOB, 0);
-    let mut cluster = Cluster::builder().nodes(NODES).seed(seed).service(job).formed();
+    let mut cluster = Simulation::builder().nodes(NODES).rng_seed(seed).service(job).formed();
     cluster.follow_majorities();
     cluster.run_for(secs(5));
     let leaders = leaders(&cluster);
@@ -31,16 +31,16 @@ fn with_leader(seed: u64) -> (Cluster, String) {
     (cluster, leaders[0].clone())
 }
 
-fn others(cluster: &Cluster, leader: &str) -> Vec<String> {
+fn others(cluster: &Simulation, leader: &str) -> Vec<String> {
     cluster.running().into_iter().filter(|node| node != leader).collect()
 }
 
 /// Returns for how long two nodes lead at the same time, while the old leader is away and after that.
-fn overlap(seed: u64, cut: impl Fn(&mut Cluster, &str)) -> Duration {
+fn overlap(seed: u64, cut: impl Fn(&mut Simulation, &str)) -> Duration {
     let (mut cluster, old) = with_leader(seed);
     let mut together = Duration::ZERO;
     let mut successor = false;
-    let mut watch = |cluster: &mut Cluster, time: Duration| {
+    let mut watch = |cluster: &mut Simulation, time: Duration| {
         for _ in 0..time.as_millis() / STEP.as_millis() {
             cluster.run_for(STEP);
             let leaders = leaders(cluster);
@@ -56,7 +56,7 @@ fn overlap(seed: u64, cut: impl Fn(&mut Cluster, &str)) -> Duration {
     together
 }
 
-fn check_overlap(what: &str, cut: impl Fn(&mut Cluster, &str)) {
+fn check_overlap(what: &str, cut: impl Fn(&mut Simulation, &str)) {
     let mut found: Vec<Duration> = few_seeds(20, 100).map(|seed| overlap(seed, &cut)).collect();
     found.sort();
     let (median, worst) = (found[found.len() / 2], found[found.len() - 1]);
@@ -101,7 +101,7 @@ fn leaving_leader_stops_before_its_successor_begins() {
 }
 
 /// Checks that the same node leads for ten minutes, and no other.
-fn check_steady(what: &str, runs: u64, disturb: impl Fn(&mut Cluster, &str)) {
+fn check_steady(what: &str, runs: u64, disturb: impl Fn(&mut Simulation, &str)) {
     for seed in few_seeds(4, runs) {
         let (mut cluster, leader) = with_leader(seed);
         disturb(&mut cluster, &leader);

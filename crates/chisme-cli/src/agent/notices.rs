@@ -3,7 +3,8 @@
 use std::collections::VecDeque;
 use std::time::{Duration, SystemTime};
 
-use chisme::{Encryption, Event, Rejection};
+use chisme::status::Rejection;
+use chisme::{Encryption, Event};
 
 use crate::api::events::EventKind;
 use crate::api::status::{Notice, StatusReport, UNENCRYPTED_HINT, WRONG_KEY_HINT};

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use chisme::{Record, RecordEdit};
+use chisme::Record;
+use chisme_proto::RecordEdit;
 
 /// Returns the edits for a file that contained `was` and now contains `is`. Tags and services that
 /// were set at run time under other names are in neither, so they stay. A service that was removed

@@ -10,7 +10,8 @@ use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::time::Instant;
 
-use chisme::{ChangeError, Cluster, RecordEdit, ServiceStatus};
+use chisme::{ChangeError, Cluster, ServiceStatus};
+use chisme_proto::RecordEdit;
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, watch};
 use tokio::time::sleep_until;

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::bail;
-use chisme::{Cluster, Encryption, RecordEdit};
+use chisme::{Cluster, Encryption};
+use chisme_proto::RecordEdit;
 use tokio::sync::watch;
 
 use super::record_diff::{added_or_changed, edits, missing};
@@ -73,7 +74,7 @@ impl Reloader {
         let has_new_cookies = self.apply_cookies(&cookies, cluster).await?;
         let has_new_encryption = settings.args.encrypt != self.settings.args.encrypt;
         if has_new_encryption {
-            cluster.set_encryption(settings.args.encrypt).await?;
+            cluster.keys().set_encryption(settings.args.encrypt).await?;
             let now = match settings.args.encrypt {
                 Encryption::Off => "datagrams are no longer encrypted",
                 Encryption::On => "datagrams are encrypted, and plain ones are accepted",
@@ -149,7 +150,7 @@ impl Reloader {
         }
         // The node still accepts the previous cookie, because other nodes get the new one later.
         let accepted = cookies.accepted.iter().map(|found| found.cookie.clone()).collect();
-        cluster.set_cookie(cookies.primary.cookie.clone(), accepted).await?;
+        cluster.keys().set_cookie(cookies.primary.cookie.clone(), accepted).await?;
         cookies.log_origins();
         tracing::info!("SIGHUP: the cookies are read anew ({})", cookies.primary.origin);
         Ok(true)
@@ -158,7 +159,7 @@ impl Reloader {
     /// Returns whether the node uses another cookie than the one that this agent has read: a member has changed it, and
     /// this agent could not save it.
     async fn is_replaced(&self, cluster: &Cluster) -> bool {
-        let read = cluster.key_id(self.cookies.primary.cookie.clone()).await;
+        let read = cluster.keys().id_of(self.cookies.primary.cookie.clone()).await;
         let Ok(status) = cluster.status().await else { return false };
         status.keys.iter().any(|key| key.seals && key.id != read)
     }

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Instant, SystemTime};
 
-use chisme::{Cluster, KeyId, MemberState, Stopped};
+use chisme::keys::KeyId;
+use chisme::{Cluster, MemberState, Stopped};
 use parking_lot::Mutex;
 
 use super::event_log::EventLog;
@@ -77,7 +78,7 @@ impl Origins {
             }
         }
         for found in cookies.accepted.iter().chain([&cookies.primary]) {
-            let key = cluster.key_id(found.cookie.clone()).await;
+            let key = cluster.keys().id_of(found.cookie.clone()).await;
             keys.insert(key, KeyOrigin { cookie: found.origin.clone(), is_replaced: false });
         }
         Self {

@@ -9,7 +9,8 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::PathBuf;
 
-use chisme::{Record, RecordEdit, ServiceStatus};
+use chisme::{Record, ServiceStatus};
+use chisme_proto::RecordEdit;
 use chisme_terminal::system;
 use serde::{Deserialize, Serialize};
 

@@ -1,6 +1,6 @@
 //! The requests and responses of key rotation.
 
-use chisme::MemberKeys;
+use chisme::keys::MemberKeys;
 use serde::{Deserialize, Serialize};
 
 use super::cookie_text::CookieText;

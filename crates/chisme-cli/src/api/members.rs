@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use chisme::proto::{ContactReport, ContactResult};
+use chisme_proto::{ContactReport, ContactResult};
 use serde::{Deserialize, Serialize};
 
 /// A peer to connect to.

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
+use chisme::Health;
+use chisme::keys::KeyUse;
 use chisme::seed::{SeedError, SeedOutcome, SeedStatus};
-use chisme::{Health, KeyUse};
 use serde::{Deserialize, Serialize};
 
 use super::events::EventKind;

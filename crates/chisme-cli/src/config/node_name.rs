@@ -1,7 +1,7 @@
 //! Parses the node name given by the user.
 
-use chisme::proto::NameError;
 use chisme::{NameKind, NodeName};
+use chisme_proto::NameError;
 
 /// Parses the value of `--sname`. `node1` becomes `node1@HOST`, with the name of this host up to
 /// its first dot. `node1@host` is taken as it is.

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use chisme::proto::Sibling;
 use chisme::seed::ResolverSettings;
 use chisme::{Builder, Cluster, Cookie, Record, StartError};
+use chisme_proto::Sibling;
 use chisme_terminal::with_causes;
 use parking_lot::Mutex;
 use tokio::sync::watch;

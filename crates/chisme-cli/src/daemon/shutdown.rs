@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use chisme::NodeName;
-use chisme::proto::StopReason;
+use chisme::StopReason;
 
 use crate::agent::reload;
 use crate::agent::state::AgentState;
@@ -25,7 +25,7 @@ pub(super) fn exit_code(ended: Result<(), Ended>, name: &NodeName) -> anyhow::Re
         Err(Ended::Moved(addr)) => anyhow::bail!(
             "the address of --bind is gone, and the host has {addr} now; this agent has stopped, so that it can start again there"
         ),
-        Err(Ended::Unknown(reason)) => anyhow::bail!("the node has stopped: {reason:?}"),
+        Err(Ended::Unknown(reason)) => anyhow::bail!("the node has stopped: {reason}"),
     }
 }
 
@@ -36,7 +36,7 @@ pub(super) enum Ended {
     /// The host has lost the address at which the node listens, and has this one instead.
     Moved(SocketAddr),
     /// The node stopped for an unknown reason.
-    Unknown(Option<StopReason>),
+    Unknown(StopReason),
 }
 
 /// Handles signals until the node stops.
@@ -51,7 +51,7 @@ pub(super) async fn until_stopped(
     loop {
         let request = tokio::select! {
             reason = &mut stopped => return match reason {
-                Some(StopReason::Left) => Ok(()),
+                StopReason::Left => Ok(()),
                 reason => Err(Ended::Unknown(reason)),
             },
             request = signals.next() => request,

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use chisme::{Cluster, ClusterName};
+use chisme::Cluster;
+use chisme_proto::ClusterName;
 use metrics::{Counter, counter, describe_counter};
 use quinn_udp::{RecvMeta, Transmit, UdpSocketState};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};

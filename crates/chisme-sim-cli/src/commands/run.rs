@@ -107,7 +107,9 @@ fn print_results(
     stop: &Arc<AtomicBool>,
 ) -> anyhow::Result<()> {
     let outcomes: Vec<Outcome> = batches.iter().flat_map(Batch::runs).cloned().collect();
-    let notes = results::targets(judged) + &results::known_misses(batches);
+    let notes = results::targets(judged)
+        + &results::known_misses(batches)
+        + &results::downs_by_fault(batches);
     // With `--json`, stdout is a single document, which also contains the result of `--shrink`. It
     // is printed later.
     if !args.json {

@@ -12,6 +12,7 @@ use chisme_sim::scenario::{DetectorMode, Scenario};
 use chisme_sim::{Judged, Live, Results, Summary};
 use chisme_terminal::{Cell, Colour, Table};
 
+use super::downs;
 use crate::scenarios::replay_command::ReplayCommand;
 
 /// The maximum number of failures that are printed. Further ones are only counted.
@@ -37,7 +38,7 @@ impl Batch {
 }
 
 /// The columns of [`table`].
-const HEADER: [&str; 15] = [
+const HEADER: [&str; 16] = [
     "SCENARIO",
     "AT",
     "RUNS",
@@ -47,6 +48,7 @@ const HEADER: [&str; 15] = [
     "DETECTED p50",
     "p99",
     "BY ALL p50",
+    "DOWNS",
     "FALSE DOWNS",
     "REVIVALS",
     "FLAPS",
@@ -63,8 +65,26 @@ pub(crate) fn table(outcomes: &[Outcome], colours: bool) -> String {
         table.add_row(row(point));
     }
     let mut text = table.render() + "\n";
+    text +=
+        "FALSE DOWNS leaves out the Downs that a fault explains, until 20 s after it has ended.\n";
     if points.iter().any(|point| point.second().is_some()) {
         text += "In brackets: foca alone, as it comes, on the same network.\n";
+    }
+    text
+}
+
+/// Returns who was called down during each fault, for each point. Random scenarios have other faults in each run.
+pub(crate) fn downs_by_fault(batches: &[Batch]) -> String {
+    let mut text = String::new();
+    for batch in batches.iter().filter(|batch| batch.scenario.swarm.is_none()) {
+        for results in &batch.results {
+            let summary = results.summary();
+            if !summary.downs_by_fault.is_empty() {
+                let place = format!("{} {}", title(&batch.scenario), settings(&results.point));
+                _ = writeln!(text, "\n{}, in all {} runs:", place.trim_end(), summary.runs);
+                text += &downs::table(&summary.downs_by_fault);
+            }
+        }
     }
     text
 }
@@ -92,13 +112,14 @@ fn row(point: &PointResults<'_>) -> Vec<Cell> {
 }
 
 /// Returns the figures of the last columns.
-fn figures(all: &Summary) -> [String; 11] {
+fn figures(all: &Summary) -> [String; 12] {
     [
         time(all.formed),
         time(all.converged),
         time(all.detection.p50),
         time(all.detection.p99),
         time(all.last_detection.p50),
+        all.downs.to_string(),
         all.false_downs.to_string(),
         all.revivals.to_string(),
         all.flaps.to_string(),
@@ -235,6 +256,7 @@ pub(crate) fn run(outcome: &Outcome, replay: &ReplayCommand) -> String {
     for (effect, count) in &outcome.effect_counts {
         _ = writeln!(text, "{count:>8}  {effect}");
     }
+    text += &downs::table(&outcome.figures.downs_by_fault);
     let Outcome { seed, events, virtual_seconds, hash, .. } = outcome;
     _ = write!(text, "seed {seed}: {}", verdict(&outcome.verdict));
     if let Some(cause) = outcome.verdict.cause() {

@@ -34,7 +34,7 @@ const ORDERS: u64 = u64::MAX - 2;
 /// simulation.
 static CLUSTERS: AtomicU64 = AtomicU64::new(0);
 
-/// Identifies a fault of a cluster. Returned by [`Cluster::begin_fault`](crate::Cluster::begin_fault).
+/// Identifies a fault of a cluster. Returned by [`Simulation::begin_fault`](crate::Simulation::begin_fault).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FaultId {
     cluster: u64,
@@ -48,6 +48,8 @@ pub struct FaultSpan<'a> {
     pub fault: &'a Fault,
     /// The numbers of the affected nodes.
     pub nodes: &'a [usize],
+    /// The numbers of the nodes in each group of the fault, in the order of the file.
+    pub groups: &'a [Vec<usize>],
     /// The start time.
     pub from: Duration,
     /// The end time. None if the fault has no end, or none that is known yet.
@@ -131,6 +133,16 @@ impl Faults {
         self.all[id.number].effects
     }
 
+    /// Ends the faults that have begun and block links.
+    pub(crate) fn end_cuts(&mut self, world: &mut World) {
+        for number in 0..self.all.len() {
+            let one = &self.all[number];
+            if one.began.is_some() && one.ended.is_none() && one.timed.fault.blocks_links() {
+                self.end(number, world);
+            }
+        }
+    }
+
     /// Returns when each fault was active, if all of them were planned at `start`.
     pub(crate) fn spans(&self, start: Instant) -> Vec<FaultSpan<'_>> {
         let mut spans = Vec::new();
@@ -140,7 +152,13 @@ impl Faults {
                 Some(at) => Some(at - start),
                 None => one.timed.lasts.map(|lasts| from + lasts),
             };
-            spans.push(FaultSpan { fault: &one.timed.fault, nodes: &one.nodes, from, to });
+            spans.push(FaultSpan {
+                fault: &one.timed.fault,
+                nodes: &one.nodes,
+                groups: &one.groups,
+                from,
+                to,
+            });
         }
         spans
     }

@@ -7,10 +7,10 @@ use chisme_proto::Instant;
 use super::error_log::Errors;
 use super::outcome::{Change, Flight, ProcessChange, Receipt, Verdict};
 use super::run::{form, observed, verdict_of};
-use crate::cluster::Cluster;
 use crate::faults::FaultSpan;
 use crate::observers::{Recorder, Rules};
 use crate::scenario::{Scenario, ScenarioError};
+use crate::simulation::Simulation;
 use crate::world::{End, panics, seconds};
 
 /// A running scenario. Its history is that of [`run`](crate::run) with the same scenario and seed.
@@ -36,7 +36,7 @@ use crate::world::{End, panics, seconds};
 /// # Ok::<(), chisme_sim::scenario::ScenarioError>(())
 /// ```
 pub struct Live {
-    cluster: Cluster,
+    cluster: Simulation,
     start: Instant,
     /// Why the run has ended early.
     ended: Option<Verdict>,
@@ -123,10 +123,10 @@ impl Live {
         self.events()
     }
 
-    fn attempt(&mut self, work: impl FnOnce(&mut Cluster)) {
+    fn attempt(&mut self, work: impl FnOnce(&mut Simulation)) {
         let errors = Errors::default();
         let cluster = &mut self.cluster;
-        let name = format!("a live run, seed {}", cluster.seed());
+        let name = format!("a live run, seed {}", cluster.rng_seed());
         let result = errors.listen(|| panics::catch(&name, || work(cluster)));
         self.ended = if let Err(cause) = result {
             Some(verdict_of(cause))
@@ -167,6 +167,6 @@ impl Live {
     }
 }
 
-fn recorder(cluster: &mut Cluster) -> &mut Recorder {
+fn recorder(cluster: &mut Simulation) -> &mut Recorder {
     cluster.world.observer_mut().expect("it observes each live run")
 }

@@ -8,7 +8,7 @@ use serde::Serialize;
 
 pub use crate::faults::FaultSpan;
 pub use crate::observers::{
-    Change, Detection, Figures, Flight, ProcessChange, Receipt, Seen, Traffic,
+    Change, Detection, FaultDowns, Figures, Flight, ProcessChange, Receipt, Seen, Traffic,
 };
 pub use crate::scenario::DetectorMode;
 pub use crate::world::ProcessState;

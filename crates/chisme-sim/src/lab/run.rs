@@ -15,12 +15,14 @@ use super::error_log::Errors;
 use super::expect;
 use super::outcome::{Figures, Outcome, Point, Verdict};
 use super::topology;
-use crate::cluster::Cluster;
 use crate::conditions::{Link, Setting};
-use crate::faults::needs_recordings;
-use crate::observers::{Rules, TrafficMeter, UsageLimits, check_all_queues, views};
-use crate::scenario::{CONVERGED, DetectorMode, QUIET, Scenario, ScenarioError};
+use crate::faults::{FaultSpan, needs_recordings};
+use crate::observers::{
+    DownsByFault, Rules, TrafficMeter, UsageLimits, Window, check_all_queues, views,
+};
+use crate::scenario::{CONVERGED, DetectorMode, Fault, Group, QUIET, Scenario, ScenarioError};
 use crate::secs;
+use crate::simulation::Simulation;
 use crate::world::panics::{self, Cause};
 use crate::world::{End, NodeSet, Observer, RuleId, Scheduled, Scope, World, seconds};
 
@@ -61,7 +63,7 @@ pub(super) fn run_with(
     point: &Point,
     seed: u64,
     stop: &Arc<AtomicBool>,
-    when_formed: impl Fn(&mut Cluster),
+    when_formed: impl Fn(&mut Simulation),
 ) -> Option<Outcome> {
     let here = prepare(scenario, point, seed);
     let mut run = Run::new(here.as_ref().unwrap_or(scenario), seed);
@@ -101,10 +103,11 @@ pub(super) fn verdict_of(cause: Cause) -> Verdict {
 }
 
 /// Returns an empty cluster with observers that check its rules and measure it.
-pub(super) fn observed(seed: u64) -> Cluster {
-    let mut cluster = Cluster::new(seed);
+pub(super) fn observed(seed: u64) -> Simulation {
+    let mut cluster = Simulation::new(seed);
     cluster.world.observe(UsageLimits::default());
     cluster.world.observe(Rules::default());
+    cluster.world.observe(DownsByFault::default());
     cluster.world.observe(TrafficMeter::default());
     cluster.world.keeps_events = false;
     cluster.world.ends_if_broken = true;
@@ -150,16 +153,16 @@ impl Load {
 }
 
 /// Returns the figures of a run. The rules measure most of them.
-fn figures(cluster: &mut Cluster) -> &mut Figures {
+fn figures(cluster: &mut Simulation) -> &mut Figures {
     &mut cluster.world.observer_mut::<Rules>().expect("it observes each run").figures
 }
 
 /// Starts the nodes, waits until all views are complete, and lets the cluster reach its age. After the time limit for
 /// the views, the run continues anyway. Returns the rule for the scenario's `[network]`, if it is not the default.
-pub(super) fn form(cluster: &mut Cluster, scenario: &Scenario) -> Option<RuleId> {
+pub(super) fn form(cluster: &mut Simulation, scenario: &Scenario) -> Option<RuleId> {
     let nodes = &scenario.nodes;
     // Only used for groups, so that they do not depend on other random numbers.
-    let mut rng = ChaCha8Rng::seed_from_u64(cluster.seed());
+    let mut rng = ChaCha8Rng::seed_from_u64(cluster.rng_seed());
     let seeds = nodes.seeds.resolve(nodes.count, &nodes.zones, &[], &mut rng);
     cluster.world.seeds = seeds.iter().map(|n| format!("n{n}")).collect();
     cluster.network().port_unreachable = scenario.network.port_unreachable;
@@ -170,7 +173,7 @@ pub(super) fn form(cluster: &mut Cluster, scenario: &Scenario) -> Option<RuleId>
     }
     configure(cluster, scenario, &mut rng);
     if !scenario.subnets.is_empty() || nodes.virtual_seed {
-        let topology = topology::of(scenario, &seeds, cluster.seed());
+        let topology = topology::of(scenario, &seeds, cluster.rng_seed());
         cluster.world.set_topology(topology);
     }
     cluster.faults.zones.clone_from(&nodes.zones);
@@ -181,7 +184,7 @@ pub(super) fn form(cluster: &mut Cluster, scenario: &Scenario) -> Option<RuleId>
     start_all(cluster, scenario);
     let started = cluster.now();
     let has_formed = !nodes.formed_within.is_zero()
-        && cluster.run_until(nodes.formed_within, Cluster::is_complete);
+        && cluster.run_until(nodes.formed_within, Simulation::is_complete);
     if has_formed {
         figures(cluster).formed = Some(seconds(cluster.now()) - seconds(started));
     }
@@ -192,7 +195,7 @@ pub(super) fn form(cluster: &mut Cluster, scenario: &Scenario) -> Option<RuleId>
 }
 
 /// Creates the machines, and sets the configuration of their nodes.
-fn configure(cluster: &mut Cluster, scenario: &Scenario, rng: &mut ChaCha8Rng) {
+fn configure(cluster: &mut Simulation, scenario: &Scenario, rng: &mut ChaCha8Rng) {
     let nodes = &scenario.nodes;
     let size = u32::try_from(nodes.count).ok().and_then(NonZeroU32::new);
     for n in 0..nodes.count {
@@ -209,7 +212,7 @@ fn configure(cluster: &mut Cluster, scenario: &Scenario, rng: &mut ChaCha8Rng) {
     }
 }
 
-fn start_all(cluster: &mut Cluster, scenario: &Scenario) {
+fn start_all(cluster: &mut Simulation, scenario: &Scenario) {
     let nodes = &scenario.nodes;
     let count = u32::try_from(nodes.count).expect("a scenario has fewer nodes than that");
     for n in 0..count {
@@ -223,9 +226,42 @@ fn start_all(cluster: &mut Cluster, scenario: &Scenario) {
     }
 }
 
+/// Attributes the Downs from now on to the faults, which have just been planned.
+fn watch_downs(cluster: &mut Simulation) {
+    let start = cluster.now();
+    let mut windows = Vec::new();
+    for span in cluster.faults.spans(start) {
+        // These are load, and not faults.
+        if !matches!(span.fault, Fault::Record { .. } | Fault::Message { .. }) {
+            windows.push(window(&span, start));
+        }
+    }
+    let downs: &mut DownsByFault = cluster.world.observer_mut().expect("it observes each run");
+    downs.watch(windows, &cluster.faults.zones);
+}
+
+fn window(span: &FaultSpan<'_>, start: Instant) -> Window {
+    let names = span.fault.groups();
+    let mut groups = BTreeMap::new();
+    for (place, members) in span.groups.iter().enumerate() {
+        // Zones say more than these two.
+        if !names[place].is_rest() && *names[place] != Group::all() {
+            groups.extend(members.iter().map(|&machine| (machine, place)));
+        }
+    }
+    Window {
+        name: span.fault.to_string(),
+        from: start + span.from,
+        to: span.to.map(|to| start + to),
+        is_partition: matches!(span.fault, Fault::Cut(_)),
+        group_names: names.iter().map(ToString::to_string).collect(),
+        groups,
+    }
+}
+
 struct Run<'a> {
     scenario: &'a Scenario,
-    cluster: Cluster,
+    cluster: Simulation,
     /// How often each demanded effect occurred.
     effect_counts: BTreeMap<String, u64>,
     /// The rule for the scenario's `[network]`, if it is not the default.
@@ -263,7 +299,7 @@ impl<'a> Run<'a> {
         self.scenario.known_misses.iter().any(|known| known == name)
     }
 
-    fn play(&mut self, when_formed: impl Fn(&mut Cluster)) {
+    fn play(&mut self, when_formed: impl Fn(&mut Simulation)) {
         self.network = form(&mut self.cluster, self.scenario);
         when_formed(&mut self.cluster);
         self.disturb();
@@ -299,6 +335,7 @@ impl<'a> Run<'a> {
         for timed in &self.scenario.faults {
             self.cluster.faults.plan(timed.clone(), &mut self.cluster.world);
         }
+        watch_downs(&mut self.cluster);
         self.cluster.run_faults();
         let rate = Load::so_far(&self.cluster.world).since(&before);
         figures(&mut self.cluster).datagrams_in_faults = rate.map(|rate| rate.datagrams);
@@ -379,6 +416,8 @@ impl<'a> Run<'a> {
         }
         let mut figures = rules.figures;
         let world = &mut self.cluster.world;
+        let downs: &mut DownsByFault = world.observer_mut().expect("it observes each run");
+        std::mem::take(downs).complete(&mut figures);
         figures.peak_per_second = world.observer().map_or(0, UsageLimits::peak);
         if let Some(rate) = Load::so_far(world).since(&Load::default()) {
             figures.datagrams_per_second = rate.datagrams;

@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::outcome::{Figures, Outcome};
+use super::outcome::{FaultDowns, Figures, Outcome};
 
 /// The figures of all seeds of a point. Times are in seconds.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
@@ -29,6 +29,8 @@ pub struct Summary {
     pub false_downs: u64,
     /// All down events.
     pub downs: u64,
+    /// Who was called down during each fault, by whom, and when, in all runs together.
+    pub downs_by_fault: Vec<FaultDowns>,
     /// How often a member came back up at an observer that had declared the same process down, in total.
     pub revivals: u64,
     /// The number of pairs of an observer and a member with more than one revival, in total.
@@ -119,6 +121,9 @@ impl Summary {
             last_detections.extend(&run.last_detections);
             summary.false_downs += run.false_downs;
             summary.downs += run.downs;
+            for downs in &run.downs_by_fault {
+                downs.add_to(&mut summary.downs_by_fault);
+            }
             summary.revivals += run.revivals;
             summary.flaps += run.flaps;
             summary.missed += run.missed;

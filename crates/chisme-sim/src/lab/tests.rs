@@ -7,14 +7,14 @@ use chisme_proto::{Event, Input, MemberState, MemberView, Output, Record};
 
 use super::outcome::{Outcome, Verdict};
 use super::run::run_with;
-use crate::cluster::Cluster;
 use crate::scenario::Scenario;
 use crate::secs;
+use crate::simulation::Simulation;
 use crate::world::panics;
 use crate::world::tests::{Flaw, faulty};
 
 /// Passes an input to a node. Panics if the run does not fail at once.
-fn noticed(cluster: &mut Cluster, index: usize, input: Input<'_>) {
+fn noticed(cluster: &mut Simulation, index: usize, input: Input<'_>) {
     cluster.world.feed(index, input);
     assert!(cluster.world.end().is_some(), "nobody has noticed");
 }
@@ -33,7 +33,7 @@ fn scenario(text: &str) -> Scenario {
     Scenario::parse("test", text).unwrap_or_else(|error| panic!("{error}"))
 }
 
-fn run(text: &str, inject: &dyn Fn(&mut Cluster)) -> Outcome {
+fn run(text: &str, inject: &dyn Fn(&mut Simulation)) -> Outcome {
     let outcome = run_with(&scenario(text), &BTreeMap::new(), 1, &Arc::default(), |cluster| {
         cluster.run_for(secs(5));
         inject(cluster);
@@ -48,7 +48,7 @@ fn demand(outcome: &Outcome, is: fn(String) -> Verdict, says: &str) {
 }
 
 /// Cuts off a node without registering the disturbance.
-fn secret_cut(cluster: &mut Cluster) {
+fn secret_cut(cluster: &mut Simulation) {
     cluster.partition(&["n4"]);
     cluster.run_for(secs(25));
 }
@@ -69,7 +69,7 @@ fn node_panic_is_a_crash() {
 fn panic_in_a_getter_is_a_crash() {
     let crash = format!("{CALM}\n[[fault]]\nat = '1s'\ncrash = 'node[4]'\n");
     for method in ["local", "session", "members", "member", "status"] {
-        let inject = |cluster: &mut Cluster| faulty(&mut cluster.world, 1).breaks_in = method;
+        let inject = |cluster: &mut Simulation| faulty(&mut cluster.world, 1).breaks_in = method;
         let outcome = run(&crash, &inject);
         demand(&outcome, Verdict::Crashed, &format!("{method} is upside down"));
     }
@@ -77,18 +77,18 @@ fn panic_in_a_getter_is_a_crash() {
 
 #[test]
 fn logged_error_is_unsafe() {
-    let inject = |_: &mut Cluster| tracing::error!("it cannot be");
+    let inject = |_: &mut Simulation| tracing::error!("it cannot be");
     demand(&run(CALM, &inject), Verdict::Unsafe, "it cannot be");
 }
 
 /// Makes `n1` report these false events.
-fn n1_says(cluster: &mut Cluster, events: impl IntoIterator<Item = Event>) {
+fn n1_says(cluster: &mut Simulation, events: impl IntoIterator<Item = Event>) {
     faulty(&mut cluster.world, 1).says.extend(events.into_iter().map(Output::Event));
     noticed(cluster, 1, Input::Timeout);
 }
 
 /// Returns the view that `n1` has of `n2`, with another state.
-fn n2_as(cluster: &Cluster, state: MemberState) -> MemberView {
+fn n2_as(cluster: &Simulation, state: MemberState) -> MemberView {
     let mut view = cluster.member("n1", "n2").expect("it is up");
     view.state = state;
     view
@@ -96,7 +96,7 @@ fn n2_as(cluster: &Cluster, state: MemberState) -> MemberView {
 
 #[test]
 fn invalid_event_order_is_unsafe() {
-    let twice = |cluster: &mut Cluster| {
+    let twice = |cluster: &mut Simulation| {
         let view = n2_as(cluster, MemberState::Alive);
         n1_says(cluster, [Event::Up(view)]);
     };
@@ -105,7 +105,7 @@ fn invalid_event_order_is_unsafe() {
 
 #[test]
 fn event_without_state_change_is_unsafe() {
-    let suspect = |cluster: &mut Cluster| {
+    let suspect = |cluster: &mut Simulation| {
         let view = n2_as(cluster, MemberState::Suspect);
         n1_says(cluster, [Event::Suspect(view)]);
     };
@@ -114,14 +114,14 @@ fn event_without_state_change_is_unsafe() {
 
 #[test]
 fn false_up_and_left_are_unsafe() {
-    let rise = |cluster: &mut Cluster| {
+    let rise = |cluster: &mut Simulation| {
         let dead = cluster.member("n1", "n5").expect("it is up");
         cluster.crash("n5");
         cluster.run_for(secs(60));
         n1_says(cluster, [Event::Up(dead)]);
     };
     demand(&run(CALM, &rise), Verdict::Unsafe, "n5 is up again");
-    let leave = |cluster: &mut Cluster| {
+    let leave = |cluster: &mut Simulation| {
         let view = n2_as(cluster, MemberState::Left);
         n1_says(cluster, [Event::Left(view)]);
     };
@@ -130,7 +130,7 @@ fn false_up_and_left_are_unsafe() {
 
 #[test]
 fn false_up_with_frozen_observer_is_unsafe() {
-    let rise = |cluster: &mut Cluster| {
+    let rise = |cluster: &mut Simulation| {
         let dead = cluster.member("n1", "n5").expect("it is up");
         cluster.freeze("n4");
         cluster.crash("n5");
@@ -146,7 +146,7 @@ fn false_up_with_frozen_observer_is_unsafe() {
 
 #[test]
 fn timer_always_due_is_unsafe() {
-    let hurry = |cluster: &mut Cluster| {
+    let hurry = |cluster: &mut Simulation| {
         faulty(&mut cluster.world, 1).hurries = true;
         cluster.run_for(secs(2));
     };
@@ -155,7 +155,7 @@ fn timer_always_due_is_unsafe() {
 
 #[test]
 fn excessive_send_rate_is_unsafe() {
-    let storm = |cluster: &mut Cluster| {
+    let storm = |cluster: &mut Simulation| {
         let to = cluster.address("n3");
         let datagram = || Output::Transmit { to, bytes: vec![0], probe: None };
         faulty(&mut cluster.world, 2).says.extend(std::iter::repeat_with(datagram).take(5_000));
@@ -166,7 +166,7 @@ fn excessive_send_rate_is_unsafe() {
 
 #[test]
 fn dropped_output_is_unsafe() {
-    let drop = |cluster: &mut Cluster| {
+    let drop = |cluster: &mut Simulation| {
         faulty(&mut cluster.world, 3).dropped = 1;
         noticed(cluster, 3, Input::Timeout);
     };
@@ -175,22 +175,23 @@ fn dropped_output_is_unsafe() {
 
 #[test]
 fn queue_above_limit_is_unsafe() {
-    let over = |cluster: &mut Cluster| faulty(&mut cluster.world, 3).overfills = Some("conflicts");
+    let over =
+        |cluster: &mut Simulation| faulty(&mut cluster.world, 3).overfills = Some("conflicts");
     let says = "n3: 65 conflicts, where 64 are the most";
-    let soon = |cluster: &mut Cluster| {
+    let soon = |cluster: &mut Simulation| {
         over(cluster);
         cluster.run_for(secs(60));
         assert!(cluster.world.end().is_some(), "nobody has noticed");
     };
     demand(&run(CALM, &soon), Verdict::Unsafe, says);
-    let at_its_end = |cluster: &mut Cluster| {
+    let at_its_end = |cluster: &mut Simulation| {
         over(cluster);
         cluster.crash("n3");
         assert!(cluster.world.end().is_some(), "nobody has noticed");
     };
     demand(&run(CALM, &at_its_end), Verdict::Unsafe, says);
     // A frozen node gets no inputs, so only the check at the end of the run finds the error.
-    let at_the_end_of_the_run = |cluster: &mut Cluster| {
+    let at_the_end_of_the_run = |cluster: &mut Simulation| {
         over(cluster);
         cluster.freeze("n3");
     };
@@ -201,7 +202,7 @@ fn queue_above_limit_is_unsafe() {
 #[test]
 fn rejection_that_changes_view_is_unsafe() {
     for flaw in [Flaw::Members, Flaw::Count] {
-        let reject = |cluster: &mut Cluster| {
+        let reject = |cluster: &mut Simulation| {
             let from = cluster.address("n2");
             faulty(&mut cluster.world, 1).on_rejection = flaw;
             noticed(cluster, 1, Input::Datagram { from, bytes: b"not one of ours" });
@@ -231,7 +232,7 @@ fn lasting_fault_excuses_only_affected_nodes() {
 
 #[test]
 fn false_downs_of_undisturbed_nodes_fail() {
-    let inject = |cluster: &mut Cluster| {
+    let inject = |cluster: &mut Simulation| {
         secret_cut(cluster);
         cluster.heal();
     };
@@ -257,7 +258,7 @@ fn wrong_view_is_not_live() {
 
 #[test]
 fn unknown_record_is_not_live() {
-    let conceal = |cluster: &mut Cluster| {
+    let conceal = |cluster: &mut Simulation| {
         let mut record = Record::default();
         record.tags.insert("zone".to_owned(), "b".to_owned());
         faulty(&mut cluster.world, 3).conceals = Some(record);
@@ -282,7 +283,7 @@ fn override_changes_only_its_nodes() {
 #[test]
 fn suspicions_in_quiet_phase_are_not_live() {
     let lossy = format!("quiet = '60s'\n{CALM}\n[expect]\nfalse_downs = 99");
-    let lose = |cluster: &mut Cluster| cluster.loss(0.6);
+    let lose = |cluster: &mut Simulation| cluster.loss(0.6);
     demand(&run(&lossy, &lose), Verdict::NotLive, "not quiet");
     let known = format!("known_misses = ['quiet']\n{lossy}");
     assert_eq!(run(&known, &lose).verdict, Verdict::Passed);

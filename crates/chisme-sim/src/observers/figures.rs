@@ -13,15 +13,17 @@ pub struct Figures {
     pub formed: Option<f64>,
     /// From the end of the last fault until all views were correct.
     pub converged: Option<f64>,
-    /// For each crashed process and each observer: until the observer declared it down.
+    /// For each crashed or partitioned process and each observer: until the observer declared it down.
     pub detections: Vec<Detection>,
     /// For each crashed process: until the first suspicion.
     pub first_suspicions: Vec<f64>,
-    /// For each crashed process: until the first observer declared it down.
+    /// For each crashed or partitioned process: until the first observer declared it down.
     pub first_detections: Vec<f64>,
-    /// For each crashed process: until the last observer declared it down.
+    /// For each crashed or partitioned process: until the last observer declared it down.
     pub last_detections: Vec<f64>,
-    /// Down events about running, reachable members.
+    /// Who was called down during each fault, by whom, and when.
+    pub downs_by_fault: Vec<FaultDowns>,
+    /// Down events about running, reachable members. Those that a fault of the last 20 s explains are left out.
     pub false_downs: u64,
     /// All down events of all observers.
     pub downs: u64,
@@ -50,7 +52,7 @@ pub struct Figures {
     pub sent: BTreeMap<&'static str, Traffic>,
 }
 
-/// The time from the end of a process until an observer declared it down.
+/// The time from the end of a process, or from the start of a `cut`, until an observer declared it down.
 #[derive(Clone, Copy, Debug, Serialize)]
 pub struct Detection {
     /// The number of the observer.
@@ -59,4 +61,48 @@ pub struct Detection {
     pub subject: u32,
     /// The time in seconds.
     pub seconds: f64,
+}
+
+impl Detection {
+    pub(super) fn new(observer: usize, subject: usize, seconds: f64) -> Self {
+        let [observer, subject] = [observer, subject]
+            .map(|machine| u32::try_from(machine).expect("there are fewer than 65,536 machines"));
+        Self { observer, subject, seconds }
+    }
+}
+
+/// The Downs that one group of nodes has reported about another during a fault, for one reason. Times are in seconds from
+/// the start of the fault.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct FaultDowns {
+    /// The fault, in the words of the scenario.
+    pub fault: String,
+    /// The group or zone whose nodes were called down.
+    pub down: String,
+    /// The group or zone whose nodes called them down.
+    pub by: String,
+    /// The reason, as in the agent's log: `no_response`, `process_exited`, `frozen` or `restarted`.
+    pub reason: String,
+    /// The number of Down events.
+    pub count: u64,
+    /// The time of the first one.
+    pub first: f64,
+    /// The time of the last one.
+    pub last: f64,
+}
+
+impl FaultDowns {
+    /// Adds these Downs to the row with the same fault, groups and reason.
+    pub(crate) fn add_to(&self, rows: &mut Vec<Self>) {
+        let Some(row) = rows.iter_mut().find(|row| row.key() == self.key()) else {
+            return rows.push(self.clone());
+        };
+        row.count += self.count;
+        row.first = row.first.min(self.first);
+        row.last = row.last.max(self.last);
+    }
+
+    fn key(&self) -> [&str; 4] {
+        [&self.fault, &self.down, &self.by, &self.reason]
+    }
 }

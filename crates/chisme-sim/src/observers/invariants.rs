@@ -269,11 +269,7 @@ impl Rules {
         let watched = self.process_on(observer).is_some_and(|process| process.started < ended);
         // An observer that was frozen or cut off in the meantime does not measure the detector.
         if watched && !all.was_impaired(observer, ended, now) {
-            self.figures.detections.push(Detection {
-                observer: u32::try_from(observer).expect("there are fewer than 65,536 machines"),
-                subject: u32::try_from(subject).expect("there are fewer than 65,536 machines"),
-                seconds,
-            });
+            self.figures.detections.push(Detection::new(observer, subject, seconds));
             self.detected_last(place, seconds);
         }
     }

@@ -74,9 +74,12 @@ pub enum Fault {
         #[serde(deserialize_with = "span")]
         step: Duration,
     },
-    /// Kills processes (SIGKILL). With a duration, they are started again after it.
+    /// Ends processes together with their hosts, as a power failure does. With a duration, they are started again after it.
     Crash(Group),
-    /// Kills processes (SIGKILL) and starts new ones: at the same moment, or when the fault ends. With `new_address` they
+    /// Kills processes (SIGKILL). Their hosts stay up, and close their connections. With a duration, they are started again
+    /// after it.
+    Kill(Group),
+    /// Crashes processes and starts new ones: at the same moment, or when the fault ends. With `new_address` they
     /// get addresses that were never used, and with `swap_addresses` each gets that of the next one in the group.
     Restart {
         nodes: Group,
@@ -125,7 +128,7 @@ pub enum Fault {
     },
     /// Limits the number of datagrams that the sockets can hold.
     SmallBuffer { nodes: Group, datagrams: usize },
-    /// Kills processes and starts new nodes with other names at their addresses.
+    /// Crashes processes and starts new nodes with other names at their addresses.
     ReuseAddress(Group),
     /// Starts a second node with the name of each node.
     DuplicateName(Group),
@@ -155,7 +158,9 @@ pub enum Cut {
     Off(Group),
     /// Drops datagrams from one group to another. The opposite direction stays open.
     OneWay { from: Group, to: Group },
-    /// Groups that are only connected internally. Nodes in no group are isolated.
+    /// Drops datagrams between two groups in both directions. Other nodes still reach both.
+    Between(Group, Group),
+    /// Groups that are only connected internally. They must not overlap. Nodes in no group are isolated.
     Islands(Vec<Group>),
     /// Two halves that do not reach each other, and nodes that reach both.
     Bridge(Group),
@@ -170,6 +175,8 @@ struct CutTable {
     off: Option<Group>,
     from: Option<Group>,
     to: Option<Group>,
+    #[serde(default)]
+    both_ways: bool,
     islands: Option<Vec<Group>>,
     bridge: Option<Group>,
     #[serde(default)]
@@ -180,9 +187,15 @@ impl TryFrom<CutTable> for Cut {
     type Error = &'static str;
 
     fn try_from(table: CutTable) -> Result<Self, &'static str> {
-        let CutTable { off, from, to, islands, bridge, majorities } = table;
+        let CutTable { off, from, to, both_ways, islands, bridge, majorities } = table;
+        if both_ways && from.is_none() {
+            return Err("both_ways goes with { from, to }; the other cuts have no direction");
+        }
         match (off, from, to, islands, bridge, majorities) {
             (Some(group), None, None, None, None, false) => Ok(Self::Off(group)),
+            (None, Some(from), Some(to), None, None, false) if both_ways => {
+                Ok(Self::Between(from, to))
+            }
             (None, Some(from), Some(to), None, None, false) => Ok(Self::OneWay { from, to }),
             (None, None, None, Some(islands), None, false) => Ok(Self::Islands(islands)),
             (None, None, None, None, Some(group), false) => Ok(Self::Bridge(group)),
@@ -327,6 +340,7 @@ impl Fault {
             Self::Link { from, to, .. } => ("link", "links", vec![from, to]),
             Self::Cut(Cut::Off(nodes)) => ("cut", "cut off", vec![nodes]),
             Self::Cut(Cut::OneWay { from, to }) => ("cut", "cut", vec![from, to]),
+            Self::Cut(Cut::Between(one, other)) => ("cut", "cut", vec![one, other]),
             Self::Cut(Cut::Islands(islands)) => ("cut", "islands", islands.iter().collect()),
             Self::Cut(Cut::Bridge(nodes)) => ("cut", "only a bridge:", vec![nodes]),
             Self::Cut(Cut::Majorities) => ("cut", "a ring of majorities", Vec::new()),
@@ -336,6 +350,7 @@ impl Fault {
             Self::FlipFlop { nodes, .. } => ("flip_flop", "comes and goes:", vec![nodes]),
             Self::Swizzle { nodes, .. } => ("swizzle", "swizzled:", vec![nodes]),
             Self::Crash(nodes) => ("crash", "crash", vec![nodes]),
+            Self::Kill(nodes) => ("kill", "kill", vec![nodes]),
             Self::Restart { nodes, swap_addresses: true, .. } => {
                 ("restart", "restart, addresses swapped:", vec![nodes])
             }
@@ -371,6 +386,15 @@ impl Fault {
         self.parts().groups
     }
 
+    /// Returns whether the fault blocks links, as opposed to making them worse.
+    pub(crate) const fn blocks_links(&self) -> bool {
+        match self {
+            Self::Cut(_) | Self::FlipFlop { .. } | Self::Swizzle { .. } => true,
+            Self::Link { link, .. } => link.clog || link.reject,
+            _ => false,
+        }
+    }
+
     /// Describes one of several effects of this fault.
     pub(crate) fn doing(&self, what: &str) -> String {
         match self {
@@ -390,6 +414,7 @@ impl fmt::Display for Fault {
         match self {
             Self::Link { link, .. } => f.write_str(&self.doing(&in_short(link))),
             Self::Cut(Cut::OneWay { from, to }) => write!(f, "{words} from {from} to {to}"),
+            Self::Cut(Cut::Between(one, other)) => write!(f, "{words} between {one} and {other}"),
             Self::Dns { nodes, answer, addresses: Some(addresses @ 2..) } => {
                 write!(f, "{words} {}, addresses = {addresses}: {nodes}", name(answer))
             }

@@ -22,10 +22,13 @@ pub struct Scenario {
     #[serde(skip)]
     pub name: String,
     /// The purpose.
+    #[serde(default)]
     pub why: String,
     /// The expected behaviour in words.
+    #[serde(default)]
     pub expected: String,
     /// The source of comparable results: a paper with figure or table, or another program.
+    #[serde(default)]
     pub source: String,
     /// The nodes.
     #[serde(default)]

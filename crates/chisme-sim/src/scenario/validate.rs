@@ -329,7 +329,7 @@ fn groups_of(fault: &Fault, count: usize, zones: &[String], happens: bool) -> Re
         (Fault::Restart { swap_addresses: true, .. }, [nodes]) if members[0].len() < 2 => {
             Err(format!("swaps nothing: \"{nodes}\" is a single node; name two or more"))
         }
-        (Fault::Link { .. } | Fault::Cut(Cut::OneWay { .. }), [from, to]) => {
+        (Fault::Link { .. } | Fault::Cut(Cut::OneWay { .. } | Cut::Between(..)), [from, to]) => {
             let is_random = from.is_drawn() || to.is_drawn();
             if members[0].len() == 1 && members[0] == members[1] && !is_random {
                 return Err(format!(
@@ -338,13 +338,16 @@ fn groups_of(fault: &Fault, count: usize, zones: &[String], happens: bool) -> Re
             }
             Ok(())
         }
-        // A node in several islands belongs to the last of them.
         (
             Fault::Cut(Cut::Off(_) | Cut::Islands(_) | Cut::Bridge(_)) | Fault::FlipFlop { .. },
             [.., last],
         ) if members.last().is_some_and(|members| members.len() == count) => {
             Err(format!("cuts nothing: \"{last}\" is everybody"))
         }
+        (Fault::Cut(Cut::Islands(_)), _) => disjoint(&groups, &members),
+        (Fault::Cut(Cut::Bridge(_)), [bridge]) if members[0].len() + 1 == count => Err(format!(
+            "cuts nothing: only one node is outside of \"{bridge}\", and two halves need two"
+        )),
         (Fault::Cut(Cut::Majorities), _) if count < 4 => {
             Err(format!("cuts nothing among {count} nodes: each reaches a majority, all"))
         }
@@ -356,6 +359,26 @@ fn groups_of(fault: &Fault, count: usize, zones: &[String], happens: bool) -> Re
         }
         _ => Ok(()),
     }
+}
+
+/// Checks that no node is on two islands, with any seed.
+fn disjoint(islands: &[&Group], members: &[Vec<usize>]) -> Result<(), String> {
+    for (place, one) in islands.iter().enumerate() {
+        for (earlier, other) in islands[..place].iter().enumerate() {
+            let has_rest = one.is_rest() || other.is_rest();
+            if !has_rest && (one.is_drawn() || other.is_drawn()) {
+                return Err(format!(
+                    "islands \"{other}\" and \"{one}\" may overlap: a random island goes only with \"rest\""
+                ));
+            }
+            if let Some(node) = members[place].iter().find(|node| members[earlier].contains(node)) {
+                return Err(format!(
+                    "node {node} is on two islands, \"{other}\" and \"{one}\"; for nodes that reach both sides, use `bridge`, or `from` and `to` with `both_ways`"
+                ));
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Returns how long a fault needs to affect all its nodes one after another, including their
@@ -463,8 +486,8 @@ fn survivors(scenario: &Scenario, faults: &[(usize, TimedFault)]) -> Result<(), 
             Fault::Restart { .. } | Fault::RollingRestart { .. } | Fault::ReuseAddress(_) => {
                 return Ok(());
             }
-            Fault::Crash(_) if timed.lasts.is_some() => return Ok(()),
-            Fault::Crash(group) => {
+            Fault::Crash(_) | Fault::Kill(_) if timed.lasts.is_some() => return Ok(()),
+            Fault::Crash(group) | Fault::Kill(group) => {
                 let members = members(&timed.fault, nodes.count, &nodes.zones).concat();
                 if members.len() == nodes.count {
                     ends_everybody.get_or_insert(group);

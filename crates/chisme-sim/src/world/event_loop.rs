@@ -87,10 +87,10 @@ impl World {
         }
     }
 
-    /// Replies to a probe with ICMP port unreachable if no process runs there and the network has
-    /// this enabled. Only the sockets of questions get such errors.
+    /// Replies to a probe with ICMP port unreachable if no process runs there and its kernel
+    /// answers. Only the sockets of questions get such errors.
     fn turn_away(&mut self, index: usize, len: usize, probe: Option<PendingProbe>) {
-        let Some(probe) = probe.filter(|_| self.network.port_unreachable) else { return };
+        let Some(probe) = probe.filter(|_| self.kernel_answers(index)) else { return };
         if let Fate::Arrives(journey) = self.network.fate(index, probe.host, len, self.now) {
             self.network.turned_away += 1;
             self.schedule(self.now + journey.after, Scheduled::Refused(probe));

@@ -113,6 +113,8 @@ pub(crate) struct Host {
     pub(crate) process: Option<Process>,
     /// Counts the starts, so that events for an earlier process do not reach a later one.
     pub(crate) run: u64,
+    /// Whether its last process was killed, so that its kernel still answers.
+    pub(crate) outlives_process: bool,
     /// The total running time of earlier processes.
     ran: Duration,
     /// The record of the current process, or of the last one.
@@ -206,6 +208,7 @@ impl Host {
             bound: Vec::new(),
             process: None,
             run: 0,
+            outlives_process: false,
             ran: Duration::ZERO,
             record: ProcessLog { view: View::new(registry), ..ProcessLog::default() },
             downs: Vec::new(),

@@ -26,14 +26,14 @@ impl World {
     }
 
     /// Returns when an ICMP error of a kernel arrives, or none if it is lost. A machine without a process counts as dead, unless
-    /// the network has `port_unreachable`.
+    /// the process was killed or the network has `port_unreachable`.
     pub(super) fn icmp_arrival(
         &mut self,
         from: usize,
         to: usize,
         sent: Instant,
     ) -> Option<Instant> {
-        if self.hosts.get(from)?.process.is_none() && !self.network.port_unreachable {
+        if self.hosts.get(from)?.process.is_none() && !self.kernel_answers(from) {
             return None;
         }
         match self.network.fate_of_segment(from, to, sent) {

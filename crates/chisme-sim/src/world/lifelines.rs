@@ -72,7 +72,7 @@ impl World {
         let Some(from) = from else { return };
         let target = &mut self.hosts[receiver];
         let Some(process) = &mut target.process else {
-            if self.network.port_unreachable {
+            if self.kernel_answers(receiver) {
                 self.report_end(receiver, failure);
             } else {
                 self.schedule(self.now + SEGMENT_TIMEOUT, Scheduled::LifelineEnded(failure));

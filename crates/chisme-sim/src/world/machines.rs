@@ -28,6 +28,7 @@ impl World {
                 self.owners.remove(&addr);
             }
         }
+        host.outlives_process = false;
         host.start(now);
         for &addr in &host.bound {
             self.owners.insert(addr, index);
@@ -45,9 +46,27 @@ impl World {
         }
     }
 
-    /// Ends a process without a leave. Returns false if there is none.
+    /// Ends a process as SIGKILL does: its kernel closes its connections, and refuses datagrams. Returns false if there is none.
+    pub(crate) fn kill(&mut self, index: usize) -> bool {
+        if self.hosts[index].process.is_none() {
+            return false;
+        }
+        self.hosts[index].outlives_process = true;
+        self.end_process(index, ProcessState::Crashed);
+        true
+    }
+
+    /// Returns whether the kernel of a machine without a process answers.
+    pub(super) fn kernel_answers(&self, index: usize) -> bool {
+        self.network.port_unreachable || self.hosts[index].outlives_process
+    }
+
+    /// Ends a process together with its host. Returns false if there is none.
     pub(crate) fn crash(&mut self, index: usize) -> bool {
         let runs = self.hosts.get(index).is_some_and(|host| host.process.is_some());
+        if let Some(host) = self.hosts.get_mut(index) {
+            host.outlives_process = false;
+        }
         if runs {
             self.end_process(index, ProcessState::Crashed);
         }
@@ -56,7 +75,7 @@ impl World {
 
     pub(super) fn end_process(&mut self, index: usize, how: ProcessState) {
         self.notify(|observer, world| observer.ends(world, index, how));
-        let kernel_runs = how != ProcessState::Crashed || self.network.port_unreachable;
+        let kernel_runs = how != ProcessState::Crashed || self.kernel_answers(index);
         self.close_connections(index, kernel_runs);
         self.hosts[index].end(self.now);
         self.disturbances.mark_disturbed(index);

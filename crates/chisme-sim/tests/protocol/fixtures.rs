@@ -1,9 +1,9 @@
 //! A cluster, and a node with other settings that tries to join it.
 
-use chisme_sim::{Cluster, Setup, secs};
+use chisme_sim::{Setup, Simulation, secs};
 
-pub(crate) fn with_stranger(seed: u64, change: impl Fn(&mut Setup)) -> Cluster {
-    let mut cluster = Cluster::of(3, seed);
+pub(crate) fn with_stranger(seed: u64, change: impl Fn(&mut Setup)) -> Simulation {
+    let mut cluster = Simulation::of(3, seed);
     cluster.expect_complete_within(secs(5));
     cluster.record_datagrams();
     change(cluster.setup("stranger"));

@@ -1,6 +1,6 @@
 //! Tests of the simulator itself: faults, scenario files and sweeps.
 
-mod cluster_api;
+mod answers;
 mod determinism;
 mod fault_coverage;
 mod faults;
@@ -10,6 +10,7 @@ mod scenario_reference;
 mod scenario_runs;
 mod scenario_validation;
 mod shipped_scenarios;
+mod simulation_api;
 mod stepwise_runs;
 mod swarm;
 mod sweep;

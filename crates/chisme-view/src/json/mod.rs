@@ -17,7 +17,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 pub use self::down_cause::DownCause;
 #[doc(hidden)]
 pub use self::duration::{DurationError, parse_duration};
-use crate::RoundTrips;
+use crate::NodeContext;
 
 /// A member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -182,12 +182,12 @@ impl TryFrom<Member> for crate::Member {
             record = record.with_service(service.try_into().map_err(|e| invalid("services", e))?);
         }
         let session = Session::from_u64(session);
-        let rtts = RoundTrips::default();
+        let context = NodeContext::new(session.to_u64());
         if let Some(rtt) = json.rtt_us {
-            rtts.set(session, Duration::from_micros(rtt));
+            context.set_rtt(session, Duration::from_micros(rtt));
         }
         let view = chisme_proto::MemberView::new(name, session, endpoints);
-        let member = Self::new(view, since, &rtts);
+        let member = Self::new(view, since, &context);
         Ok(Self {
             state,
             is_busy: json.busy,

@@ -1,35 +1,22 @@
 //! The settings of a node. [`Builder::start`] checks all of them.
 
-use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
+use std::{fmt, io};
 
 use chisme_proto::{
-    ClusterName, Command, Config, ConfigError, Cookie, DEFAULT_PORT, Detector, Encryption,
-    Identity, Input, IpNet, KERNEL_PORT, NameError, Node, NodeName, PORT_SPAN, QuorumCount, Record,
-    SeedCadence, Service, Session, Sibling, VersionRange, is_allowed,
+    ClusterName, Config, Cookie, DEFAULT_PORT, Detector, Encryption, IpNet, KERNEL_PORT, NameError,
+    NodeName, Record, SeedCadence, Service, Session, Sibling, VersionRange,
 };
-use tokio::sync::{Semaphore, broadcast, mpsc, oneshot, watch};
-use tracing::Instrument;
+use tokio::sync::watch;
 
 use super::cookie_cache::key_ring;
-use super::handle::{Channels, Cluster, FixedSettings};
-use super::messages::MAX_IN_FLIGHT;
-use crate::driver::{Driver, Ended, Publisher, SaveCookie, State};
-use crate::net::interfaces::{self, GuessedEndpoints};
-use crate::net::lifelines::Lifelines;
-use crate::net::udp::Sockets;
-use crate::seed::{self, Resolver, ResolverSettings, Seed, SeedSource, Seeds, dns_sources};
-use crate::system::alarm::Alarm;
-use crate::system::thread;
-use crate::view::clock::Clock;
-use crate::view::event::EVENT_CAPACITY;
-use crate::view::snapshot::Published;
-use crate::view::subscriptions::{Deliverer, Subscriptions};
-
-/// The maximum number of requests that wait for the driver.
-const REQUEST_CAPACITY: usize = 64;
+use super::handle::Cluster;
+use crate::driver::SaveCookie;
+use crate::platform::{OperatingSystem, Platform};
+use crate::seed::{self, ResolverSettings, Seed, SeedSource};
+use crate::testing::Host;
 
 /// Why a node cannot start. No socket or task is left behind.
 #[derive(Debug, thiserror::Error)]
@@ -65,41 +52,47 @@ pub enum StartError {
     /// More than one address of the same family was given.
     #[error("bind takes one IPv4 and one IPv6 address at most; a second one is {0}")]
     TooManyAddresses(SocketAddr),
-    /// The settings contradict each other or are out of range.
-    #[error(transparent)]
-    Config(#[from] ConfigError),
-    /// The operating system can start no thread.
-    #[error("the node needs a thread, and the system can start none: {0}")]
-    Thread(io::Error),
-    /// The operating system returned no random numbers.
-    #[error("the operating system gives no random numbers: {0}")]
-    Random(String),
+    /// The settings contradict each other or are out of range. The text says which.
+    #[error("{0}")]
+    Config(String),
+    /// The system cannot run the node: it has no thread or no random numbers for it.
+    #[error("cannot run the node: {0}")]
+    System(io::Error),
 }
 
 /// Collects the settings of a node; [`start`](Self::start) checks them.
+#[must_use = "a builder does nothing until it is started"]
 pub struct Builder {
-    name: String,
-    cluster: Option<String>,
-    cookie: Option<Cookie>,
-    accepted: Vec<Cookie>,
-    bind: Vec<SocketAddr>,
-    advertise: Vec<SocketAddr>,
-    seeds: Vec<String>,
-    sources: Vec<Box<dyn SeedSource>>,
-    resolver: ResolverSettings,
-    detector: Detector,
-    cadence: SeedCadence,
-    versions: VersionRange,
-    session: Option<Session>,
-    siblings: Option<watch::Receiver<Vec<Sibling>>>,
-    record: Record,
-    max_members: Option<usize>,
-    forget_after: Option<Duration>,
-    lifelines: bool,
-    had_peers: bool,
-    encryption: Encryption,
-    allowed: Vec<IpNet>,
-    save_cookie: Option<SaveCookie>,
+    pub(super) name: String,
+    pub(super) cluster: Option<String>,
+    pub(super) cookie: Option<Cookie>,
+    pub(super) accepted: Vec<Cookie>,
+    pub(super) bind: Vec<SocketAddr>,
+    pub(super) advertise: Vec<SocketAddr>,
+    pub(super) seeds: Vec<String>,
+    pub(super) sources: Vec<Box<dyn SeedSource>>,
+    pub(super) resolver: ResolverSettings,
+    pub(super) detector: Detector,
+    pub(super) cadence: SeedCadence,
+    pub(super) versions: VersionRange,
+    pub(super) session: Option<Session>,
+    pub(super) siblings: Option<watch::Receiver<Vec<Sibling>>>,
+    pub(super) record: Record,
+    pub(super) max_members: Option<usize>,
+    pub(super) forget_after: Option<Duration>,
+    pub(super) lifelines: bool,
+    pub(super) had_peers: bool,
+    pub(super) encryption: Encryption,
+    pub(super) allowed: Vec<IpNet>,
+    pub(super) save_cookie: Option<SaveCookie>,
+    pub(super) platform: Arc<dyn Platform>,
+}
+
+impl fmt::Debug for Builder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut builder = f.debug_struct("Builder");
+        builder.field("name", &self.name).field("seeds", &self.seeds).finish_non_exhaustive()
+    }
 }
 
 impl Cluster {
@@ -134,6 +127,7 @@ impl Builder {
             encryption: Encryption::Off,
             allowed: Vec::new(),
             save_cookie: None,
+            platform: Arc::new(OperatingSystem),
         }
     }
 
@@ -144,7 +138,7 @@ impl Builder {
     }
 
     /// Also accepts datagrams that are sealed with this cookie, so that the cookie can be changed
-    /// node by node. Name at most [`MAX_ACCEPTED_KEYS`](crate::MAX_ACCEPTED_KEYS).
+    /// node by node. Name at most [`MAX_ACCEPTED_KEYS`](crate::keys::MAX_ACCEPTED_KEYS).
     pub fn accept_cookie(mut self, cookie: Cookie) -> Self {
         self.accepted.push(cookie);
         self
@@ -210,7 +204,7 @@ impl Builder {
 
     /// Adds a local address to bind: one, or one of each family. With port 0 the system chooses the
     /// port. Default: all addresses of both families, on [`DEFAULT_PORT`] or the next free one of
-    /// the [`PORT_SPAN`] ports from there.
+    /// the 16 ports from there.
     pub fn bind(mut self, addr: SocketAddr) -> Self {
         self.bind.push(addr);
         self
@@ -267,13 +261,21 @@ impl Builder {
         self
     }
 
+    /// Runs the node on a simulated host, for [tests under partitions](crate::testing). Default: this machine.
+    pub fn run_on(mut self, host: Host) -> Self {
+        self.platform = host.0;
+        self
+    }
+
     /// Sets the protocol versions that the node supports, for tests of upgrades.
+    #[doc(hidden)]
     pub fn versions(mut self, versions: VersionRange) -> Self {
         self.versions = versions;
         self
     }
 
     /// Sets the session, for tests. Default: the current time and random bits.
+    #[doc(hidden)]
     pub fn session(mut self, session: Session) -> Self {
         self.session = Some(session);
         self
@@ -281,6 +283,7 @@ impl Builder {
 
     /// Sets the other nodes on this host. The sender of the channel keeps the list current. A peer
     /// that dials this node to find one of them by name gets its port.
+    #[doc(hidden)]
     pub fn siblings(mut self, siblings: watch::Receiver<Vec<Sibling>>) -> Self {
         self.siblings = Some(siblings);
         self
@@ -300,7 +303,7 @@ impl Builder {
         Ok(())
     }
 
-    fn cluster(&self) -> Result<ClusterName, StartError> {
+    pub(super) fn cluster(&self) -> Result<ClusterName, StartError> {
         match &self.cluster {
             Some(text) => Ok(ClusterName::parse(text)?),
             None => Ok(ClusterName::default()),
@@ -308,7 +311,7 @@ impl Builder {
     }
 
     /// Returns the settings of the node, apart from those that depend on its sockets. Stretching the cookie takes about 25 ms.
-    fn config(&self, cluster: &ClusterName) -> Result<Config, StartError> {
+    pub(super) fn config(&self, cluster: &ClusterName) -> Result<Config, StartError> {
         let cookie = self.cookie.as_ref().ok_or(StartError::NoCookie)?;
         let keys = key_ring(cookie, &self.accepted, cluster);
         let mut config = Config::new(keys.encrypting(self.encryption));
@@ -321,138 +324,13 @@ impl Builder {
         config.lifelines = self.lifelines;
         config.had_peers = self.had_peers;
         config.allowed.clone_from(&self.allowed);
-        config.validate()?;
+        config.validate().map_err(|error| StartError::Config(error.to_string()))?;
         Ok(config)
-    }
-
-    /// Starts the node. Returns as soon as its sockets are open, without waiting for the seeds.
-    ///
-    /// The node runs on a thread of its own, so no task of the service can hold it up. Its seed sources run there, too, and
-    /// must not block. The methods of [`Cluster`] need a tokio runtime with I/O and time enabled.
-    ///
-    /// # Errors
-    /// [`StartError`] if a setting is wrong. Nothing was started then.
-    pub async fn start(self) -> Result<Cluster, StartError> {
-        // First of all: a process that starts later may stretch its cookie sooner, and must not count as older.
-        let session = match self.session {
-            Some(session) => session,
-            None => new_session()?,
-        };
-        let (sender, started) = oneshot::channel();
-        let spawned = thread::run(
-            move || self.run(session, sender),
-            // Runs when the runtime and its sockets are gone.
-            |ended: Option<Ended>| {
-                if let Some(ended) = ended {
-                    ended.notify();
-                }
-            },
-        );
-        spawned.map_err(StartError::Thread)?;
-        match started.await {
-            Ok(result) => result,
-            Err(_) => Err(StartError::Thread(io::Error::other("it has no event loop left"))),
-        }
-    }
-
-    /// Runs the node to its end. As soon as its sockets are open, `sender` gets its handle.
-    async fn run(
-        self,
-        session: Session,
-        sender: oneshot::Sender<Result<Cluster, StartError>>,
-    ) -> Option<Ended> {
-        let (handle, driver) = match self.open(session) {
-            Ok(opened) => opened,
-            Err(error) => {
-                _ = sender.send(Err(error));
-                return None;
-            }
-        };
-        // The caller may have dropped its future.
-        _ = sender.send(Ok(handle));
-        let span = crate::telemetry::log::span(driver.node.name());
-        Some(driver.run().instrument(span).await)
-    }
-
-    /// Opens the sockets, and returns the node with its handle.
-    pub(crate) fn open(self, session: Session) -> Result<(Cluster, Driver), StartError> {
-        let name = NodeName::parse(&self.name)?;
-        let cluster = self.cluster()?;
-        let mut config = self.config(&cluster)?;
-        let resolver = Resolver::new(self.resolver);
-        let mut sources = self.sources;
-        sources.extend(dns_sources(&self.seeds, &resolver)?);
-        let seeds = Arc::new(Seeds::new(sources).allowing(&self.allowed));
-        let sockets = bind(&self.bind)?;
-
-        let bound = sockets.local_addrs();
-        let (endpoints, guessed) = interfaces::advertised(&bound, &self.advertise);
-        let is_reachable = endpoints.iter().any(|addr| is_allowed(addr.ip(), &self.allowed));
-        if !guessed && !is_reachable {
-            tracing::warn!(
-                "this node allows only networks without its own address {endpoints}: nodes with the same networks ignore it"
-            );
-        }
-        config.endpoint_is_guess = guessed;
-        config.addresses = interfaces::addresses();
-        let key = config.keys.id();
-        let identity = Identity { name: name.clone(), session, endpoints };
-        let clock = Clock::start();
-        let mut node = Node::new(config, identity, random_bytes()?, clock.now())?;
-        if self.save_cookie.is_some() {
-            // The caller took this cookie from where the next start finds it, so it counts as saved.
-            node.handle_input(Input::Command(Command::SetSaved(key)), clock.now());
-        }
-
-        let (request_sender, requests) = mpsc::channel(REQUEST_CAPACITY);
-        let (snapshots, snapshot_receiver) = watch::channel(Published::of(&node, &clock, 0));
-        let (events, event_receiver) = broadcast::channel(EVENT_CAPACITY);
-        let (stopped, stopped_receiver) = watch::channel(None);
-        let (contacts, contacts_receiver) = watch::channel(QuorumCount::default());
-        let subscriptions = Arc::new(Subscriptions::default());
-        let messages = Deliverer(Arc::clone(&subscriptions));
-        let publisher = Publisher { snapshots, contacts, events, messages, stopped };
-        let handle = Cluster::new(
-            Channels {
-                requests: request_sender,
-                snapshots: snapshot_receiver,
-                contacts: contacts_receiver,
-                clock: clock.clone(),
-                events: event_receiver,
-                subscriptions,
-                publishing: Semaphore::new(MAX_IN_FLIGHT),
-                stopped: stopped_receiver,
-            },
-            FixedSettings { name, cluster, bound, resolver, allowed: self.allowed.clone() },
-        );
-        let siblings = self.siblings;
-        let guess = guessed.then(|| GuessedEndpoints::new(sockets.local_addrs(), endpoints));
-        let state = State::default();
-        let lifelines = if self.lifelines {
-            Lifelines::listen(&sockets, &self.allowed)
-        } else {
-            Lifelines::none()
-        };
-        let driver = Driver {
-            node,
-            clock,
-            alarm: Alarm::new(),
-            sockets,
-            lifelines,
-            requests,
-            siblings,
-            guess,
-            seeds,
-            save_cookie: self.save_cookie,
-            publisher,
-            state,
-        };
-        Ok((handle, driver))
     }
 }
 
 /// Checks the addresses that the user wants.
-fn check_bind(requested: &[SocketAddr]) -> Result<(), StartError> {
+pub(super) fn check_bind(requested: &[SocketAddr]) -> Result<(), StartError> {
     for family in [SocketAddr::is_ipv4, SocketAddr::is_ipv6] {
         if let Some(&second) = requested.iter().filter(|addr| family(addr)).nth(1) {
             return Err(StartError::TooManyAddresses(second));
@@ -465,30 +343,4 @@ fn check_bind(requested: &[SocketAddr]) -> Result<(), StartError> {
         }
     }
     Ok(())
-}
-
-fn bind(requested: &[SocketAddr]) -> Result<Sockets, StartError> {
-    check_bind(requested)?;
-    if !requested.is_empty() {
-        return Sockets::bind(requested).map_err(|(addr, error)| StartError::Bind { addr, error });
-    }
-    let last = DEFAULT_PORT + PORT_SPAN - 1;
-    Sockets::bind_first_free(DEFAULT_PORT..=last)
-        .map_err(|error| StartError::NoFreePort { last, error })
-}
-
-fn new_session() -> Result<Session, StartError> {
-    let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let millis = u64::try_from(since_1970.as_millis()).unwrap_or(u64::MAX);
-    let [a, b, c, d, ..] = random_bytes()?;
-    Ok(Session::new(millis, u32::from_be_bytes([a, b, c, d])))
-}
-
-fn random_bytes() -> Result<[u8; 32], StartError> {
-    use rand::TryRng;
-    let mut bytes = [0; 32];
-    rand::rngs::SysRng
-        .try_fill_bytes(&mut bytes)
-        .map_err(|error| StartError::Random(error.to_string()))?;
-    Ok(bytes)
 }

@@ -4,49 +4,59 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{self, Poll};
 
+use chisme_view::Snapshot;
 use futures_core::Stream;
-use tokio::sync::{broadcast, watch};
+use tokio::sync::broadcast;
+use tokio::sync::broadcast::error::RecvError;
 
 use super::handle::Cluster;
 use super::stream_adapter::StreamAdapter;
 use crate::view::event::{Event, Versioned};
+use crate::view::latest;
 use crate::view::snapshot::Published;
 
 impl Cluster {
-    /// Returns a stream that starts with an [`Event::Snapshot`] and continues with all later changes.
+    /// Returns a stream that starts with an [`Event::Snapshot`] of this moment, and continues with all later changes.
     pub fn events(&self) -> Events {
-        let channels = self.channels();
-        Events::new(channels.events.resubscribe(), channels.snapshots.clone())
-    }
-}
-
-/// A stream of events that starts with a snapshot. A slow reader does not delay the protocol.
-#[derive(Debug)]
-pub struct Events(StreamAdapter<Reader, Event>);
-
-#[derive(Debug)]
-struct Reader {
-    receiver: broadcast::Receiver<Arc<Versioned>>,
-    snapshots: watch::Receiver<Published>,
-    /// The version of the last snapshot that was returned. None if a snapshot is due.
-    seen: Option<u64>,
-}
-
-impl Events {
-    fn new(
-        receiver: broadcast::Receiver<Arc<Versioned>>,
-        snapshots: watch::Receiver<Published>,
-    ) -> Self {
-        let reader = Reader { receiver, snapshots, seen: None };
-        Self(StreamAdapter::new(reader, |mut reader| {
+        // Subscribe first, so that no change falls between the snapshot and the events.
+        let receiver = self.channels().events.resubscribe();
+        let snapshots = self.channels().snapshots.clone();
+        let Published { version, snapshot, .. } = snapshots.get();
+        let reader = Reader { receiver, snapshots, seen: version, next: Next::First(snapshot) };
+        Events(StreamAdapter::new(reader, |mut reader| {
             Box::pin(async {
                 let event = reader.next().await;
                 (reader, event)
             })
         }))
     }
+}
 
-    /// Returns the next event. None after the node has stopped or its last handle was dropped.
+/// A stream of events that starts with a snapshot and ends with [`Event::Stopped`]. A slow reader does not delay the
+/// protocol.
+#[derive(Debug)]
+pub struct Events(StreamAdapter<Reader, Event>);
+
+#[derive(Debug)]
+struct Reader {
+    receiver: broadcast::Receiver<Arc<Versioned>>,
+    snapshots: latest::Receiver<Published>,
+    /// The version of the last snapshot. It contains the events up to this version.
+    seen: u64,
+    next: Next,
+}
+
+/// What a reader returns next.
+#[derive(Debug)]
+enum Next {
+    First(Arc<Snapshot>),
+    Change,
+    SnapshotAfterLag,
+    Nothing,
+}
+
+impl Events {
+    /// Returns the next event. None after [`Event::Stopped`].
     ///
     /// Cancel safe.
     pub async fn next(&mut self) -> Option<Event> {
@@ -63,32 +73,45 @@ impl Stream for Events {
 }
 
 impl Reader {
+    async fn next(&mut self) -> Option<Event> {
+        match std::mem::replace(&mut self.next, Next::Change) {
+            Next::First(snapshot) => Some(Event::Snapshot(snapshot)),
+            Next::Change => self.next_change().await,
+            Next::SnapshotAfterLag => {
+                let Published { version, snapshot, .. } = self.snapshots.get();
+                self.seen = version;
+                Some(Event::Snapshot(snapshot))
+            }
+            Next::Nothing => {
+                self.next = Next::Nothing;
+                None
+            }
+        }
+    }
+
+    async fn next_change(&mut self) -> Option<Event> {
+        loop {
+            match self.receiver.recv().await {
+                Ok(next) if next.version > self.seen => return Some(self.with_record(&next.event)),
+                Ok(_) => {}
+                Err(RecvError::Lagged(lost)) => {
+                    self.next = Next::SnapshotAfterLag;
+                    return Some(Event::Lagged(lost));
+                }
+                Err(RecvError::Closed) => {
+                    self.next = Next::Nothing;
+                    return self.snapshots.get().stopped.map(Event::Stopped);
+                }
+            }
+        }
+    }
+
     /// Adds the present tags and services of an updated member.
     fn with_record(&self, event: &Event) -> Event {
         let Event::Updated(member) = event else { return event.clone() };
-        let published = self.snapshots.borrow();
-        let present = published.snapshot.member(&member.name);
+        let snapshot = self.snapshots.get().snapshot;
         // If it is gone, the next event says so.
-        let present = present.filter(|present| present.session == member.session);
+        let present = snapshot.member(&member.name).filter(|now| now.session == member.session);
         Event::Updated(present.unwrap_or(member).clone())
-    }
-
-    async fn next(&mut self) -> Option<Event> {
-        let Some(seen) = self.seen else {
-            let Published { version, snapshot, .. } = self.snapshots.borrow().clone();
-            self.seen = Some(version);
-            return Some(Event::Snapshot(snapshot));
-        };
-        loop {
-            match self.receiver.recv().await {
-                Ok(next) if next.version > seen => return Some(self.with_record(&next.event)),
-                Ok(_) => {}
-                Err(broadcast::error::RecvError::Lagged(lost)) => {
-                    self.seen = None;
-                    return Some(Event::Lagged(lost));
-                }
-                Err(broadcast::error::RecvError::Closed) => return None,
-            }
-        }
     }
 }

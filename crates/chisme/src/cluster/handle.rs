@@ -7,44 +7,67 @@ use std::time::Duration;
 
 use chisme_proto::{
     ClusterName, Connectivity, ContactReport, ContactResult, Instant, IpNet, MemberState,
-    NameError, NodeName, QuorumCount, StopReason,
+    NameError, NodeName, QuorumCount,
 };
 use chisme_view::{Health, Member, Snapshot};
-use tokio::sync::{Semaphore, broadcast, mpsc, oneshot, watch};
+use tokio::sync::{Semaphore, broadcast, mpsc, oneshot};
 
 use crate::driver::Request;
+use crate::platform::Platform;
 use crate::seed::{ParseSeedError, Resolver, Seed, SeedError, Seeds, dns_sources};
+use crate::system::thread::NodeThread;
 use crate::view::clock::Clock;
-use crate::view::event::Versioned;
+use crate::view::event::{StopReason, Versioned};
+use crate::view::latest;
 use crate::view::snapshot::Published;
 use crate::view::status::Status;
 use crate::view::subscriptions::Subscriptions;
 
-/// The maximum duration of [`Cluster::leave`]: the limit of the protocol and a margin.
-const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The maximum duration of [`Cluster::leave`] and [`Cluster::stop`]: the limit of the protocol and a margin.
+const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A running node of a cluster.
 ///
-/// Clones are handles to the same node. If the last one is dropped without [`leave`](Self::leave),
-/// the node stops without a leave message, and its peers detect a failure.
+/// Clones are handles to the same node. Dropping the last one has the effect of [`stop`](Self::stop): peers detect a
+/// failure. The drop blocks until the port is free, usually for less than a millisecond and at most for a second.
+///
+/// # Cancel safety
+///
+/// Each async method says whether it is cancel safe. If it is, dropping its future changes nothing, so it may be a branch
+/// of `tokio::select!`. Otherwise the node may or may not have done the work. It never does half of a change.
 #[derive(Clone, Debug)]
-pub struct Cluster {
+pub struct Cluster(Arc<Inner>);
+
+#[derive(Debug)]
+struct Inner {
+    /// Closing these stops the node, so they must be dropped before `_thread`.
     channels: Arc<Channels>,
-    fixed: Arc<FixedSettings>,
+    fixed: FixedSettings,
+    /// Closes after the sockets of the node.
+    sockets_closed: latest::Receiver<()>,
+    _thread: Option<JoinOnDrop>,
+}
+
+#[derive(Debug)]
+struct JoinOnDrop(NodeThread);
+
+impl Drop for JoinOnDrop {
+    fn drop(&mut self) {
+        self.0.join();
+    }
 }
 
 /// The channels to and from the task.
 #[derive(Debug)]
 pub(crate) struct Channels {
     pub(crate) requests: mpsc::Sender<Request>,
-    pub(crate) snapshots: watch::Receiver<Published>,
-    pub(crate) contacts: watch::Receiver<QuorumCount>,
+    pub(crate) snapshots: latest::Receiver<Published>,
+    pub(crate) contacts: latest::Receiver<QuorumCount>,
     pub(crate) clock: Clock,
     pub(crate) events: broadcast::Receiver<Arc<Versioned>>,
     pub(crate) subscriptions: Arc<Subscriptions>,
     /// Lets only some messages of this node be under way.
     pub(crate) publishing: Semaphore,
-    pub(crate) stopped: watch::Receiver<Option<StopReason>>,
 }
 
 /// What does not change while the node runs.
@@ -55,14 +78,15 @@ pub(crate) struct FixedSettings {
     pub(crate) bound: Vec<SocketAddr>,
     pub(crate) resolver: Resolver,
     pub(crate) allowed: Vec<IpNet>,
+    pub(crate) platform: Arc<dyn Platform>,
 }
 
-/// The node has stopped: it has left the cluster, or another live node has its name.
+/// The node has stopped. [`Cluster::stopped`] returns why.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the node has stopped")]
 pub struct Stopped;
 
-/// Why [`Cluster::connect`] has joined no member.
+/// Why [`Cluster::connect`] or [`Cluster::ping`] has reached no member.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConnectError {
@@ -80,6 +104,12 @@ pub enum ConnectError {
     /// No address belongs to a member. The report tells what each of them said.
     #[error("no member was joined; {0}")]
     NotJoined(ConnectReport),
+    /// The text is not a node name.
+    #[error(transparent)]
+    Name(#[from] NameError),
+    /// No such member is up, or it did not answer three pings within one second.
+    #[error("{0} did not answer: it is no member that is up, or it cannot be reached")]
+    NoAnswer(NodeName),
     /// The node has stopped.
     #[error(transparent)]
     Stopped(#[from] Stopped),
@@ -114,61 +144,33 @@ impl ConnectReport {
     }
 }
 
-/// Why [`Cluster::ping`] failed.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum PingError {
-    /// The text is not a node name.
-    #[error(transparent)]
-    Name(#[from] NameError),
-    /// No such member is up, or it did not answer three pings within one second.
-    #[error("{0} did not answer: it is no member that is up, or it cannot be reached")]
-    NoAnswer(NodeName),
-    /// The node has stopped.
-    #[error(transparent)]
-    Stopped(#[from] Stopped),
-}
-
-/// Why [`Cluster::wait_for_members`] failed.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum WaitError {
-    /// The timeout expired.
-    #[error("{live} of {wanted} members are up after {waited:?}")]
-    Timeout {
-        /// The requested number of members.
-        wanted: usize,
-        /// The number of members that are up, including this node.
-        live: usize,
-        /// The timeout.
-        waited: Duration,
-    },
-    /// The node has stopped.
-    #[error(transparent)]
-    Stopped(#[from] Stopped),
-}
-
 impl Cluster {
-    pub(crate) fn new(channels: Channels, fixed: FixedSettings) -> Self {
-        Self { channels: Arc::new(channels), fixed: Arc::new(fixed) }
+    pub(crate) fn new(
+        channels: Channels,
+        fixed: FixedSettings,
+        sockets_closed: latest::Receiver<()>,
+        thread: Option<NodeThread>,
+    ) -> Self {
+        let channels = Arc::new(channels);
+        Self(Arc::new(Inner { channels, fixed, sockets_closed, _thread: thread.map(JoinOnDrop) }))
     }
 
     /// Returns the name of this node.
     pub fn name(&self) -> &NodeName {
-        &self.fixed.name
+        &self.0.fixed.name
     }
 
     /// Returns the addresses that the node is bound to.
     pub fn local_addrs(&self) -> &[SocketAddr] {
-        &self.fixed.bound
+        &self.0.fixed.bound
     }
 
-    /// Returns the current view. It never waits. After the node has stopped, this is its last view.
+    /// Returns the current view. It never waits. After the node has stopped, this is its last view of the others.
     pub fn snapshot(&self) -> Arc<Snapshot> {
-        Arc::clone(&self.channels.snapshots.borrow().snapshot)
+        self.0.channels.snapshots.get().snapshot
     }
 
-    /// Returns all members that are up, including this node, sorted by name. It never waits.
+    /// Returns all members that are up, including this node while it runs, sorted by name. It never waits.
     pub fn members(&self) -> Vec<Member> {
         self.snapshot().members().to_vec()
     }
@@ -192,24 +194,23 @@ impl Cluster {
     /// # }
     /// ```
     pub fn is_ready(&self, alone: Duration) -> bool {
-        let stopped = &self.channels.stopped;
-        if stopped.borrow().is_some() || stopped.has_changed().is_err() {
+        if !self.0.channels.snapshots.get().is_member() {
             return false;
         }
         let health = self.health();
         if health.state.has_joined() {
             return true;
         }
-        let age = self.channels.clock.now().saturating_since(Instant::default());
+        let age = self.0.channels.clock.now().saturating_since(Instant::default());
         age >= alone && !health.is_refused
     }
 
     /// Returns how well this node is connected. It never waits.
     pub fn health(&self) -> Health {
-        let published = self.channels.snapshots.borrow().clone();
+        let published = self.0.channels.snapshots.get();
         let reach =
-            Connectivity { last_heard: self.channels.clock.last_heard(), ..published.reach };
-        Health::new(&published.snapshot, reach, self.channels.clock.now())
+            Connectivity { last_heard: self.0.channels.clock.last_heard(), ..published.reach };
+        Health::new(&published.snapshot, reach, self.0.channels.clock.now())
     }
 
     /// Dials all addresses of `seed` and waits for the answers. [`Seed`] lists the formats.
@@ -218,11 +219,14 @@ impl Cluster {
     /// answering after eight. Both times start after the look-up. If the peer names a sibling on
     /// its host, the sibling is dialled next and gets the same time.
     ///
+    /// Not cancel safe: the node may join anyway.
+    ///
     /// # Errors
     /// [`ConnectError`] if no member was joined.
     pub async fn connect(&self, seed: &str) -> Result<ConnectReport, ConnectError> {
         let parsed: Seed = seed.parse()?;
         let contacts = self
+            .0
             .fixed
             .resolver
             .contacts(&parsed)
@@ -234,57 +238,54 @@ impl Cluster {
         if report.joined() { Ok(report) } else { Err(ConnectError::NotJoined(report)) }
     }
 
-    /// Leaves the cluster and stops the node, within about one second. Peers report `Left`, not
-    /// `Down`.
-    pub async fn leave(&self) {
-        // If it has stopped already, its sockets may still be open for a moment.
-        let _ = self.request(Request::Leave).await;
-        // The protocol limits the duration of a leave. This timeout only matters if the host is stuck.
-        let _ = tokio::time::timeout(LEAVE_TIMEOUT, self.stopped()).await;
-    }
-
-    /// Waits until the node has stopped, and returns the reason. None if its thread has panicked.
-    pub async fn stopped(&self) -> Option<StopReason> {
-        let mut stopped = self.channels.stopped.clone();
-        match stopped.wait_for(Option::is_some).await {
-            Ok(reason) => *reason,
-            Err(_) => None,
-        }
-    }
-
-    /// Waits until `n` members are up, including this node.
+    /// Leaves the cluster and stops the node, within about one second. Peers report `Left`, not `Down`. When this returns,
+    /// the port is free.
     ///
-    /// # Errors
-    /// [`WaitError`] after `timeout`, or if the node has stopped.
-    pub async fn wait_for_members(
-        &self,
-        n: usize,
-        timeout: Duration,
-    ) -> Result<Arc<Snapshot>, WaitError> {
-        let mut snapshots = self.channels.snapshots.clone();
-        let enough = snapshots.wait_for(|published| published.snapshot.live() >= n);
-        match tokio::time::timeout(timeout, enough).await {
-            Ok(Ok(published)) => Ok(Arc::clone(&published.snapshot)),
-            Ok(Err(_)) => Err(Stopped.into()),
-            Err(_) => {
-                let live = self.snapshot().live();
-                Err(WaitError::Timeout { wanted: n, live, waited: timeout })
+    /// From the start of the leave, the node is missing from its own members and instances, so it owns no keys.
+    ///
+    /// Not cancel safe: a leave that has begun goes on, as long as a handle exists.
+    pub async fn leave(&self) {
+        self.end(Request::Leave).await;
+    }
+
+    /// Stops the node without a leave, as if its process had ended. Peers report `Down`. When this returns, the port is
+    /// free, and the node is missing from its own members and instances.
+    ///
+    /// Not cancel safe: the node may stop anyway.
+    pub async fn stop(&self) {
+        self.end(Request::Stop).await;
+    }
+
+    async fn end(&self, request: Request) {
+        // If it has stopped already, its sockets may still be open for a moment.
+        _ = self.request(request).await;
+        let deadline = self.fixed().platform.now() + STOP_TIMEOUT;
+        // The deadline only matters if the node is stuck. It follows the node's clock, because the caller's may be paused.
+        while self.fixed().platform.now() < deadline {
+            if tokio::time::timeout(STOP_TIMEOUT, self.stopped()).await.is_ok() {
+                return;
             }
         }
     }
 
-    /// Sends a ping to a member and returns the round-trip time.
+    /// Waits until the node has stopped and its port is free, and returns the reason. Cancel safe.
+    pub async fn stopped(&self) -> StopReason {
+        _ = self.0.sockets_closed.changed().await;
+        self.channels().snapshots.get().stopped.unwrap_or(StopReason::Crashed)
+    }
+
+    /// Sends a ping to a member and returns the round-trip time. Cancel safe.
     ///
     /// # Errors
-    /// [`PingError`] if no answer arrives within about one second.
-    pub async fn ping(&self, name: &str) -> Result<Duration, PingError> {
+    /// [`ConnectError`] if no answer arrives within about one second.
+    pub async fn ping(&self, name: &str) -> Result<Duration, ConnectError> {
         let name = NodeName::parse(name)?;
         let (answer, rtt) = oneshot::channel();
         self.request(Request::Ping { name: name.clone(), answer }).await?;
-        rtt.await.map_err(|_| Stopped)?.ok_or(PingError::NoAnswer(name))
+        rtt.await.map_err(|_| Stopped)?.ok_or(ConnectError::NoAnswer(name))
     }
 
-    /// Returns counters, sizes and the last result of each seed source.
+    /// Returns counters, sizes and the last result of each seed source. Cancel safe.
     ///
     /// # Errors
     /// [`Stopped`] if the node has stopped.
@@ -295,12 +296,15 @@ impl Cluster {
     }
 
     /// Looks all seeds up now, without waiting for the next scheduled look-up.
+    #[doc(hidden)]
     pub async fn refresh_seeds(&self) -> Result<(), Stopped> {
         self.request(Request::RefreshSeeds).await
     }
 
     /// Tells all members that this one, which is down, will not return. Users see it as left from then on, and nodes still try to reach it until `forget_after`. Returns false if it is
     /// not down. If it returns in spite of that, it joins as usual.
+    ///
+    /// Not cancel safe: the members may be told anyway.
     ///
     /// # Errors
     /// [`Stopped`] if the node has stopped.
@@ -316,6 +320,7 @@ impl Cluster {
 
     /// Names other addresses to the members from now on, as [`Builder::advertise`](crate::Builder::advertise) does at the
     /// start.
+    #[doc(hidden)]
     pub async fn set_advertised(&self, addrs: Vec<SocketAddr>) -> Result<(), Stopped> {
         self.request(Request::Advertise(addrs)).await
     }
@@ -324,27 +329,29 @@ impl Cluster {
     ///
     /// # Errors
     /// [`ConnectError`] if a seed is not valid. Nothing has changed then.
+    #[doc(hidden)]
     pub async fn set_seeds(&self, seeds: &[String]) -> Result<(), ConnectError> {
-        let sources = dns_sources(seeds, &self.fixed.resolver)?;
-        let seeds = Seeds::new(sources).allowing(&self.fixed.allowed);
+        let sources = dns_sources(seeds, &self.0.fixed.resolver)?;
+        let seeds = Seeds::new(sources).allowing(&self.0.fixed.allowed);
         Ok(self.request(Request::SetSeeds(Arc::new(seeds))).await?)
     }
 
     /// Drops all datagrams from and to these addresses, for experiments with partitions. Replaces
     /// the previous list. At most 1,024 addresses. Block on both sides: some Pings come from another port.
+    #[doc(hidden)]
     pub async fn block(&self, addrs: Vec<SocketAddr>) -> Result<(), Stopped> {
         self.request(Request::Block(addrs)).await
     }
 
     pub(crate) fn fixed(&self) -> &FixedSettings {
-        &self.fixed
+        &self.0.fixed
     }
 
-    pub(crate) const fn channels(&self) -> &Arc<Channels> {
-        &self.channels
+    pub(crate) fn channels(&self) -> &Arc<Channels> {
+        &self.0.channels
     }
 
     pub(crate) async fn request(&self, request: Request) -> Result<(), Stopped> {
-        self.channels.requests.send(request).await.map_err(|_| Stopped)
+        self.0.channels.requests.send(request).await.map_err(|_| Stopped)
     }
 }

@@ -9,7 +9,6 @@ use tokio::time::{Instant, sleep};
 use super::cookie_cache::{key_ring, stretch};
 use super::handle::{Cluster, Stopped};
 use crate::driver::Request;
-use crate::system::thread::in_background;
 
 /// How long a change waits for the end of another one, and how often it looks.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(15);
@@ -43,34 +42,47 @@ pub enum KeyError {
     Stopped(#[from] Stopped),
 }
 
-/// Access to the cookie and the keys that are derived from it.
+/// The cookie of a node, and the keys of its cluster. See [`Cluster::keys`].
 ///
-/// To change the cookie of a running cluster, call [`add_key`](Cluster::add_key) until each member has the key, then
-/// [`use_key`](Cluster::use_key), and then [`use_only_key`](Cluster::use_only_key). `chisme keys rotate` does the same.
+/// To rotate the cookie of a running cluster, call [`add`](Self::add) until each member has the key, then
+/// [`use_key`](Self::use_key), and then [`use_only`](Self::use_only). `chisme keys rotate` does the same.
+///
+/// The methods that change something are not cancel safe: some members may have made the change. Call them again to finish it.
+#[derive(Clone, Copy, Debug)]
+pub struct Keys<'a>(&'a Cluster);
+
 impl Cluster {
+    /// Returns the keys, for example to rotate the cookie without downtime.
+    pub const fn keys(&self) -> Keys<'_> {
+        Keys(self)
+    }
+}
+
+impl Keys<'_> {
     /// Seals datagrams with `cookie` from now on, and also accepts the cookies in `accepted`.
     /// Earlier cookies of this node stay accepted, because peers may still use them, until
-    /// [`revoke_key`](Self::revoke_key) is called. The node accepts up to eight cookies besides the one that
+    /// [`revoke`](Self::revoke) is called. The node accepts up to eight cookies besides the one that
     /// it seals with.
     pub async fn set_cookie(&self, cookie: Cookie, accepted: Vec<Cookie>) -> Result<(), Stopped> {
-        let cluster = self.fixed().cluster.clone();
-        let keys = in_background(move || key_ring(&cookie, &accepted, &cluster)).await;
-        self.request(Request::SetKeys(Box::new(keys))).await
+        let cluster = self.0.fixed().cluster.clone();
+        let keys =
+            self.0.fixed().platform.unblock(move || key_ring(&cookie, &accepted, &cluster)).await;
+        self.0.request(Request::SetKeys(Box::new(keys))).await
     }
 
     /// Changes the encryption setting of this node. [`Encryption`] has the order in which a running cluster can change.
     pub async fn set_encryption(&self, encryption: Encryption) -> Result<(), Stopped> {
-        self.request(Request::Encrypt(encryption)).await
+        self.0.request(Request::Encrypt(encryption)).await
     }
 
-    /// Returns the id of the key that is derived from `cookie` in this cluster.
-    pub async fn key_id(&self, cookie: Cookie) -> KeyId {
-        let cluster = self.fixed().cluster.clone();
-        in_background(move || key_ring(&cookie, &[], &cluster).id()).await
+    /// Returns the id of the key that is derived from `cookie` in this cluster. Cancel safe.
+    pub async fn id_of(&self, cookie: Cookie) -> KeyId {
+        let cluster = self.0.fixed().cluster.clone();
+        self.0.fixed().platform.unblock(move || key_ring(&cookie, &[], &cluster).id()).await
     }
 
-    /// Returns the keys of all members. It waits up to 5 seconds for members that do not answer.
-    pub async fn keys_of_members(&self) -> Result<Vec<MemberKeys>, KeyError> {
+    /// Returns the keys of all members. It waits up to 5 seconds for members that do not answer. Cancel safe.
+    pub async fn list(&self) -> Result<Vec<MemberKeys>, KeyError> {
         self.change_keys(KeyChange::None).await
     }
 
@@ -79,9 +91,9 @@ impl Cluster {
     ///
     /// # Errors
     /// [`KeyError`] if the key was revoked.
-    pub async fn add_key(&self, cookie: Cookie) -> Result<(KeyId, Vec<MemberKeys>), KeyError> {
-        let stretched = in_background(move || stretch(&cookie)).await;
-        let id = KeyRing::new(&stretched, &self.fixed().cluster).id();
+    pub async fn add(&self, cookie: Cookie) -> Result<(KeyId, Vec<MemberKeys>), KeyError> {
+        let stretched = self.0.fixed().platform.unblock(move || stretch(&cookie)).await;
+        let id = KeyRing::new(&stretched, &self.0.fixed().cluster).id();
         let members = self.change_keys(KeyChange::Accept(stretched)).await?;
         self.expect_accepted(id).await.map_err(|error| match error {
             KeyError::Unknown(_) => KeyError::Revoked(id),
@@ -91,11 +103,11 @@ impl Cluster {
     }
 
     /// Makes all members accept this key, and returns the keys of all members. Use it for those that
-    /// [`add_key`](Self::add_key) has not reached.
+    /// [`add`](Self::add) has not reached.
     ///
     /// # Errors
     /// [`KeyError`] if this node does not accept the key.
-    pub async fn share_key(&self, key: KeyId) -> Result<Vec<MemberKeys>, KeyError> {
+    pub async fn share(&self, key: KeyId) -> Result<Vec<MemberKeys>, KeyError> {
         self.expect_accepted(key).await?;
         self.change_keys(KeyChange::Share(key)).await
     }
@@ -115,7 +127,7 @@ impl Cluster {
     ///
     /// # Errors
     /// [`KeyError`] if this node does not accept the key, or if another change runs.
-    pub async fn use_only_key(&self, key: KeyId) -> Result<Vec<MemberKeys>, KeyError> {
+    pub async fn use_only(&self, key: KeyId) -> Result<Vec<MemberKeys>, KeyError> {
         let members = self.use_key(key).await?;
         for member in &members {
             if let Some(report) = &member.report
@@ -132,9 +144,9 @@ impl Cluster {
     ///
     /// # Errors
     /// [`KeyError`] if no member accepts the key, or if a member still seals with it.
-    pub async fn revoke_key(&self, key: KeyId) -> Result<Vec<MemberKeys>, KeyError> {
+    pub async fn revoke(&self, key: KeyId) -> Result<Vec<MemberKeys>, KeyError> {
         let mut is_known = false;
-        for member in self.keys_of_members().await? {
+        for member in self.list().await? {
             let keys = member.report.map(|report| report.keys).unwrap_or_default();
             if keys.first() == Some(&key) {
                 return Err(KeyError::Seals { key, by: member.name });
@@ -149,7 +161,7 @@ impl Cluster {
     }
 
     async fn expect_accepted(&self, key: KeyId) -> Result<(), KeyError> {
-        let keys = self.status().await?.keys;
+        let keys = self.0.status().await?.keys;
         if keys.iter().any(|known| known.id == key) { Ok(()) } else { Err(KeyError::Unknown(key)) }
     }
 
@@ -166,7 +178,7 @@ impl Cluster {
 
     async fn request_key_change(&self, change: KeyChange) -> Result<Vec<MemberKeys>, KeyError> {
         let (answer, members) = oneshot::channel();
-        self.request(Request::ChangeKeys { change, answer }).await?;
+        self.0.request(Request::ChangeKeys { change, answer }).await?;
         let members = members.await.map_err(|_| Stopped)?;
         // If it answers, this node itself is among them.
         if members.is_empty() { Err(KeyError::Busy) } else { Ok(members) }

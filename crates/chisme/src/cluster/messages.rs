@@ -31,6 +31,8 @@ impl Cluster {
     ///
     /// A message may have 16 KiB with its topic. It is not stored: work that must be done belongs in a queue.
     ///
+    /// Not cancel safe: the message may be delivered anyway.
+    ///
     /// ```no_run
     /// # async fn run(cluster: chisme::Cluster) -> Result<(), chisme::PublishError> {
     /// cluster.publish("cache", "user:42").await?;

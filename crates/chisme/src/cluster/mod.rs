@@ -10,7 +10,9 @@ pub(crate) mod quorum;
 pub(crate) mod record;
 pub(crate) mod registration;
 pub(crate) mod services;
+mod start;
 mod stream_adapter;
 mod tags;
 #[cfg(feature = "tower")]
 pub(crate) mod tower_discover;
+pub(crate) mod waiting;

@@ -1,17 +1,19 @@
 //! Tracks whether a majority of the cluster responds to this node: a hint for leader election.
 
 use chisme_proto::QuorumCount;
-use tokio::sync::watch;
 
 use crate::driver::Request;
 use crate::view::clock::Clock;
+use crate::view::latest;
+use crate::view::snapshot::Published;
 use crate::{Cluster, Stopped};
 
 /// Whether a majority of the nodes answers this one: see [`Cluster::majority_of`].
 #[derive(Clone, Debug)]
 pub struct Majority {
     of: usize,
-    contacts: watch::Receiver<QuorumCount>,
+    contacts: latest::Receiver<QuorumCount>,
+    snapshots: latest::Receiver<Published>,
     clock: Clock,
 }
 
@@ -47,41 +49,50 @@ impl Cluster {
     /// (a fencing token), and check that number with every write.
     ///
     /// From the first call on, the node asks each member twice a second whether it answers. At most 256 members count.
+    /// Cancel safe, apart from that.
+    ///
+    /// # Errors
+    /// [`Stopped`] if the node has stopped.
     pub async fn majority_of(&self, n: usize) -> Result<Majority, Stopped> {
         self.request(Request::TrackQuorum).await?;
         let channels = self.channels();
-        Ok(Majority { of: n, contacts: channels.contacts.clone(), clock: channels.clock.clone() })
+        Ok(Majority {
+            of: n,
+            contacts: channels.contacts.clone(),
+            snapshots: channels.snapshots.clone(),
+            clock: channels.clock.clone(),
+        })
     }
 }
 
 impl Majority {
-    /// Returns whether a majority answers. It never waits.
+    /// Returns whether a majority answers. False once the node has begun to leave or has stopped. It never waits.
     pub fn holds(&self) -> bool {
-        let is_running = self.contacts.has_changed().is_ok();
-        is_running && self.contacts.borrow().are_majority_of(self.of, self.clock.now())
+        let is_member = self.snapshots.get().is_member();
+        is_member && self.contacts.get().are_majority_of(self.of, self.clock.now())
     }
 
-    /// Waits until [`holds`](Self::holds) returns another value than `known`, and returns it.
+    /// Waits until [`holds`](Self::holds) returns another value than `known`, and returns it. Cancel safe.
     ///
     /// # Errors
     /// [`Stopped`] if the node stops meanwhile. Then no majority ever answers again.
     pub async fn changed_from(&mut self, known: bool) -> Result<bool, Stopped> {
-        while self.holds() == known {
-            let until = self.contacts.borrow_and_update().until;
-            let expires = async {
-                if known {
-                    tokio::time::sleep_until(self.clock.to_tokio(until)).await;
-                } else {
-                    std::future::pending().await
-                }
-            };
+        loop {
+            let until = self.contacts.get_and_mark().until;
+            let has_stopped = self.snapshots.get_and_mark().stopped.is_some();
+            if self.holds() != known {
+                return Ok(!known);
+            }
+            if has_stopped {
+                return Err(Stopped);
+            }
+            let remaining = until.saturating_since(self.clock.now());
             tokio::select! {
-                changed = self.contacts.changed() => if changed.is_err() && !known {
-                    return Err(Stopped);
-                },
-                () = expires => {}
+                biased;
+                _ = self.contacts.changed() => {}
+                _ = self.snapshots.changed() => {}
+                () = tokio::time::sleep(remaining), if known => {}
             }
         }
-        Ok(!known)
     }
 }

@@ -36,6 +36,7 @@ impl Cluster {
     ///
     /// # Errors
     /// [`ChangeError`] if the change is not valid. Nothing has changed then.
+    #[doc(hidden)]
     pub async fn edit_record(&self, edit: RecordEdit) -> Result<(), ChangeError> {
         self.edit_as(None, edit).await
     }

@@ -13,7 +13,7 @@ use crate::driver::service_owners::GuardId;
 
 /// The services of this node.
 impl Cluster {
-    /// Registers a service until the returned guard is dropped.
+    /// Registers a service until the returned guard is dropped. Cancel safe: the service is deregistered again.
     ///
     /// ```no_run
     /// # async fn run(cluster: chisme::Cluster) -> Result<(), chisme::ChangeError> {
@@ -39,6 +39,8 @@ impl Cluster {
 
     /// Changes the status of a service of this node.
     ///
+    /// Not cancel safe: the change may be made anyway.
+    ///
     /// # Errors
     /// [`ChangeError`] if it is not registered.
     pub async fn set_status(&self, name: &str, status: ServiceStatus) -> Result<(), ChangeError> {
@@ -46,6 +48,8 @@ impl Cluster {
     }
 
     /// Sets the status of a service to draining: it gets no new work and finishes what it has.
+    ///
+    /// Not cancel safe: the change may be made anyway.
     ///
     /// # Errors
     /// [`ChangeError`] if it is not registered.
@@ -55,6 +59,8 @@ impl Cluster {
 
     /// Deregisters a service of this node. It also works if another part of the program holds its
     /// [`Registration`].
+    ///
+    /// Not cancel safe: the change may be made anyway.
     ///
     /// # Errors
     /// [`ChangeError`] if it is not registered.
@@ -89,6 +95,8 @@ impl Registration {
 
     /// Changes the status of the service.
     ///
+    /// Not cancel safe: the change may be made anyway.
+    ///
     /// # Errors
     /// [`ChangeError`] if the service was deregistered or replaced in another way, or if the node
     /// has stopped.
@@ -103,6 +111,8 @@ impl Registration {
     }
 
     /// Sets the status to draining: the service gets no new work and finishes what it has.
+    ///
+    /// Not cancel safe: the change may be made anyway.
     ///
     /// # Errors
     /// As [`set_status`](Self::set_status).

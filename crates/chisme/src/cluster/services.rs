@@ -3,43 +3,15 @@
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::task::{self, Poll};
-use std::time::Duration;
 
 use futures_core::Stream;
+use rand::Rng;
 use rand::seq::SliceRandom;
-use tokio::sync::watch;
 
 use crate::cluster::stream_adapter::StreamAdapter;
+use crate::view::latest;
 use crate::view::snapshot::Published;
-use crate::{Cluster, Instance, Snapshot, Stopped};
-
-/// Why [`wait_for_services`](Cluster::wait_for_services) failed.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum WaitForServicesError {
-    /// The timeout expired.
-    #[error("no running instance of {} after {waited:?}", missing.join(", "))]
-    Timeout {
-        /// The services without a running instance.
-        missing: Vec<String>,
-        /// The timeout.
-        waited: Duration,
-    },
-    /// The node has stopped.
-    #[error(transparent)]
-    Stopped(#[from] Stopped),
-}
-
-/// Returns the services without a running instance.
-fn missing(snapshot: &Snapshot, services: &[&str]) -> Vec<String> {
-    let mut missing = Vec::new();
-    for &name in services {
-        if snapshot.instances(name).is_empty() {
-            missing.push(name.to_owned());
-        }
-    }
-    missing
-}
+use crate::{Cluster, Instance};
 
 /// Access to the services of all members. When a member goes down or leaves, its services disappear
 /// too.
@@ -55,7 +27,8 @@ impl Cluster {
     /// # }
     /// ```
     pub fn instances(&self, service: &str) -> Vec<Instance> {
-        in_random_order(self.snapshot().instances(service))
+        let instances = self.snapshot().instances(service);
+        in_random_order(instances, &mut *self.channels().clock.context.rng())
     }
 
     /// Returns all services that members offer, in any status. It never waits.
@@ -68,33 +41,11 @@ impl Cluster {
     pub fn watch(&self, service: &str) -> ServiceWatch {
         ServiceWatch::new(self.channels().snapshots.clone(), service)
     }
-
-    /// Waits until each of these services has at least one running instance. One on this node counts, too.
-    ///
-    /// # Errors
-    /// [`WaitForServicesError`] after `timeout`, with the missing services, or if the node has
-    /// stopped.
-    pub async fn wait_for_services(
-        &self,
-        services: &[&str],
-        timeout: Duration,
-    ) -> Result<(), WaitForServicesError> {
-        let mut snapshots = self.channels().snapshots.clone();
-        let all = snapshots.wait_for(|published| missing(&published.snapshot, services).is_empty());
-        match tokio::time::timeout(timeout, all).await {
-            Ok(Ok(_)) => Ok(()),
-            Ok(Err(_)) => Err(Stopped.into()),
-            Err(_) => {
-                let missing = missing(&self.snapshot(), services);
-                Err(WaitForServicesError::Timeout { missing, waited: timeout })
-            }
-        }
-    }
 }
 
 /// Shuffles the instances. That of this node still comes first, and those on suspected members last.
-fn in_random_order(mut instances: Vec<Instance>) -> Vec<Instance> {
-    instances.shuffle(&mut rand::rng());
+fn in_random_order(mut instances: Vec<Instance>, rng: &mut impl Rng) -> Vec<Instance> {
+    instances.shuffle(rng);
     instances.sort_by_key(|one| (!one.member.is_local, one.is_suspected()));
     instances
 }
@@ -123,7 +74,7 @@ type Update = (Vec<Instance>, Vec<Instance>);
 
 #[derive(Debug)]
 struct Watched {
-    snapshots: watch::Receiver<Published>,
+    snapshots: latest::Receiver<Published>,
     service: String,
     shown: Option<Vec<Instance>>,
 }
@@ -131,7 +82,7 @@ struct Watched {
 impl Watched {
     async fn next(mut self) -> (Self, Option<Update>) {
         loop {
-            let now = self.snapshots.borrow_and_update().snapshot.instances(&self.service);
+            let now = self.snapshots.get_and_mark().snapshot.instances(&self.service);
             if self.shown.as_ref() != Some(&now) {
                 let before = self.shown.replace(now.clone()).unwrap_or_default();
                 return (self, Some((before, now)));
@@ -144,7 +95,7 @@ impl Watched {
 }
 
 impl ServiceWatch {
-    pub(crate) fn new(snapshots: watch::Receiver<Published>, service: &str) -> Self {
+    pub(crate) fn new(snapshots: latest::Receiver<Published>, service: &str) -> Self {
         let watched = Watched { snapshots, service: service.to_owned(), shown: None };
         Self(StreamAdapter::new(watched, |watched| Box::pin(watched.next())))
     }
@@ -211,9 +162,10 @@ mod tests {
         let [mut me, mut suspect, b, c] = ["m@h", "a@h", "b@h", "c@h"].map(|n| instance(n, 1, "1"));
         me.member.is_local = true;
         suspect.member.state = chisme_proto::MemberState::Suspect;
+        let context = chisme_view::NodeContext::new(0);
         for _ in 0..50 {
             let all = vec![suspect.clone(), b.clone(), c.clone(), me.clone()];
-            let found = in_random_order(all);
+            let found = in_random_order(all, &mut *context.rng());
             assert_eq!((&found[0], &found[3]), (&me, &suspect));
         }
     }

@@ -11,6 +11,8 @@ use super::record::ChangeError;
 impl Cluster {
     /// Replaces all tags of this node.
     ///
+    /// Not cancel safe: the change may be made anyway.
+    ///
     /// # Errors
     /// [`ChangeError`] if the change is not valid. Nothing has changed then.
     pub async fn set_tags<K: Into<String>, V: Into<String>>(
@@ -29,6 +31,8 @@ impl Cluster {
     /// # }
     /// ```
     ///
+    /// Not cancel safe: the change may be made anyway.
+    ///
     /// # Errors
     /// [`ChangeError`] if the change is not valid. Nothing has changed then.
     pub async fn merge_tags<K: Into<String>, V: Into<String>>(
@@ -39,6 +43,8 @@ impl Cluster {
     }
 
     /// Removes the tags with these keys. A key that does not exist is ignored.
+    ///
+    /// Not cancel safe: the change may be made anyway.
     ///
     /// # Errors
     /// [`ChangeError::Stopped`].

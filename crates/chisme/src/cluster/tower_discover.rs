@@ -95,9 +95,9 @@ mod tests {
 
     use chisme_proto::MemberState::{self, Alive, Suspect};
     use chisme_proto::{Connectivity, Record, Service};
-    use tokio::sync::watch;
 
     use super::*;
+    use crate::view::latest;
     use crate::view::snapshot::Published;
     use crate::{Member, Snapshot};
 
@@ -109,7 +109,7 @@ mod tests {
             member.record = Record::default().with_service(Service::new("billing", 80)).into();
         }
         let snapshot = Arc::new(Snapshot::new(Member::started("me@h", 1), members));
-        Published { version: 1, snapshot, reach: Connectivity::default() }
+        Published { version: 1, snapshot, reach: Connectivity::default(), stopped: None }
     }
 
     fn changes(endpoints: &mut Discovery<(), impl FnMut(&Instance) + Unpin>) -> Vec<String> {
@@ -126,7 +126,7 @@ mod tests {
 
     #[test]
     fn suspected_member_has_endpoint_only_without_others() {
-        let (node, snapshots) = watch::channel(view([Alive, Alive]));
+        let (node, snapshots) = latest::channel(view([Alive, Alive]));
         let instances = ServiceWatch::new(snapshots, "billing");
         let mut endpoints = Discovery::new(instances, |_: &Instance| ());
         assert_eq!(changes(&mut endpoints), ["+a", "+b"]);
@@ -136,7 +136,7 @@ mod tests {
             ([Alive, Suspect], "-b"),
             ([Alive, Alive], "+b"),
         ] {
-            node.send_replace(view(states));
+            node.modify(|published| *published = view(states));
             assert_eq!(changes(&mut endpoints), [expected], "{states:?}");
         }
     }

@@ -7,6 +7,7 @@
 
 mod publishing;
 mod requests;
+mod seed_warnings;
 pub(crate) mod service_owners;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,7 +18,7 @@ use std::time::Duration;
 
 use chisme_proto::{
     Command, ContactReport, Cookie, Event as NodeEvent, Input, KeyId, MemberKeys, Node, Output,
-    ProbeId, PublishError, RecordError, RequestId, Sibling, StopReason,
+    ProbeId, PublishError, RecordError, RequestId, Sibling,
 };
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
@@ -25,17 +26,15 @@ use tracing::Instrument;
 
 pub(crate) use self::publishing::Publisher;
 pub(crate) use self::requests::Request;
-use crate::driver::service_owners::ServiceOwners;
-use crate::net::icmp;
-use crate::net::interfaces::GuessedEndpoints;
+use self::seed_warnings::SeedWarnings;
+use self::service_owners::ServiceOwners;
 use crate::net::lifelines::{FirstBytes, LifelineEvent, Lifelines};
-use crate::net::udp::{self, Received, Sockets};
+use crate::net::transport::{Addresses, MAX_RECEIVE_BYTES, Received, Transport};
+use crate::platform::Platform;
 use crate::seed::Seeds;
-use crate::seed::warnings::SeedWarnings;
 use crate::system::alarm::Alarm;
-use crate::system::thread::in_background;
 use crate::view::clock::Clock;
-use crate::view::event::Event;
+use crate::view::event::StopReason;
 
 /// The maximum number of datagrams read before a due timer fires. No socket holds more by default on Linux.
 const MAX_DATAGRAMS: usize = 1_024;
@@ -58,33 +57,17 @@ pub(crate) type SaveCookie = Arc<dyn Fn(Cookie) -> bool + Send + Sync>;
 
 pub(crate) struct Driver {
     pub(crate) node: Node,
+    pub(crate) platform: Arc<dyn Platform>,
     pub(crate) clock: Clock,
     pub(crate) alarm: Alarm,
-    pub(crate) sockets: Sockets,
+    pub(crate) transport: Box<dyn Transport>,
     pub(crate) lifelines: Lifelines,
     pub(crate) requests: mpsc::Receiver<Request>,
     pub(crate) siblings: Option<watch::Receiver<Vec<Sibling>>>,
-    /// None if the user has set the addresses to advertise.
-    pub(crate) guess: Option<GuessedEndpoints>,
     pub(crate) seeds: Arc<Seeds>,
     pub(crate) save_cookie: Option<SaveCookie>,
     pub(crate) publisher: Publisher,
     pub(crate) state: State,
-}
-
-/// A node that has stopped, or that nobody needs any more.
-pub(crate) struct Ended {
-    reason: Option<StopReason>,
-    stopped: watch::Sender<Option<StopReason>>,
-}
-
-impl Ended {
-    /// Wakes all who wait for the end. The sockets must be closed by now, because they may start another node.
-    pub(crate) fn notify(self) {
-        if self.reason.is_some() {
-            self.stopped.send_replace(self.reason);
-        }
-    }
 }
 
 /// The state of the task apart from the node.
@@ -115,8 +98,6 @@ pub(crate) struct State {
     not_sent: u64,
     not_received: u64,
     version: u64,
-    /// Why the node has stopped.
-    stopped: Option<StopReason>,
     seed_warnings: SeedWarnings,
     #[cfg(feature = "metrics")]
     metrics: crate::telemetry::metrics::Metrics,
@@ -140,16 +121,9 @@ enum Wake {
 }
 
 impl Driver {
-    /// Runs until the node stops or the last handle is dropped. In the second case the sockets
-    /// close without a leave message, which looks like a crash to peers.
-    pub(crate) async fn run(mut self) -> Ended {
-        self.run_to_end().await;
-        // Everything else is dropped here, the sockets among it.
-        Ended { reason: self.state.stopped, stopped: self.publisher.stopped }
-    }
-
-    async fn run_to_end(&mut self) {
-        let mut buffer = vec![0; udp::MAX_RECEIVE_BYTES];
+    /// Runs until the node has left or is stopped, or its last handle is dropped.
+    pub(crate) async fn run(mut self) {
+        let mut buffer = vec![0; MAX_RECEIVE_BYTES];
         self.drain_outputs();
         loop {
             let wake = self.wait().await;
@@ -174,10 +148,10 @@ impl Driver {
                     self.drain_outputs();
                 }
                 Wake::Request(Some(request)) => self.handle_request(request),
-                Wake::Request(None) => return,
+                Wake::Request(None) => self.handle_request(Request::Stop),
                 Wake::Seeds(found) => {
                     // The system clock may have been adjusted since the last look-up.
-                    self.input(Input::Command(Command::SetClock(unix_millis())));
+                    self.input(Input::Command(Command::SetClock(self.platform.unix_millis())));
                     self.input(found);
                 }
                 Wake::Saved(Some(key)) => self.input(Input::Command(Command::SetSaved(key))),
@@ -190,11 +164,10 @@ impl Driver {
             if self.node.poll_timeout().is_some_and(|due| due <= self.clock.now()) {
                 self.input(Input::Timeout);
             }
-            if self.state.stopped.is_some() {
-                return;
+            if self.publisher.stop_reason.is_some() {
+                return self.publish();
             }
-            if let Some((endpoints, all)) = self.guess.as_mut().and_then(GuessedEndpoints::changed)
-            {
+            if let Some(Addresses { endpoints, all, .. }) = self.transport.changed_addresses() {
                 tracing::info!(%endpoints, "this host has other addresses now");
                 self.input(Input::Command(Command::SetAddresses { endpoints, all }));
             }
@@ -216,9 +189,9 @@ impl Driver {
             }
         };
         tokio::select! {
-            _ = self.sockets.readable() => Wake::Readable,
-            () = timer => Wake::Due,
-            request = self.requests.recv() => Wake::Request(request),
+            // A random order would make simulated runs differ. No branch starves another: those up to `siblings` run dry
+            // because their tasks share this thread, and each wake-up serves the socket and the timer.
+            biased;
             Some(answer) = self.state.awaiting_refusal.join_next() => {
                 Wake::Probed(answer.ok().flatten())
             }
@@ -234,6 +207,9 @@ impl Driver {
             }
             Some(saved) = self.state.saving.join_next() => Wake::Saved(saved.unwrap_or_default()),
             siblings = changed(&mut self.siblings) => Wake::Siblings(siblings),
+            request = self.requests.recv() => Wake::Request(request),
+            () = self.transport.readable() => Wake::Readable,
+            () = timer => Wake::Due,
         }
     }
 
@@ -242,9 +218,9 @@ impl Driver {
     /// A limit keeps a flood from stopping the timers. It is a number of datagrams, not a time. With a time limit, a node on an
     /// overloaded host would suspect members whose answers wait in the socket.
     async fn read_arrived(&mut self, buffer: &mut [u8]) -> bool {
-        let mut begun = std::time::Instant::now();
+        let mut begun = self.platform.now();
         for n in 0..MAX_DATAGRAMS {
-            let Received { from, len, segment_len, .. } = match self.sockets.try_receive(buffer) {
+            let Received { from, len, segment_len } = match self.transport.try_receive(buffer) {
                 Ok(received) => received,
                 Err(error) => return error.kind() == ErrorKind::WouldBlock,
             };
@@ -263,10 +239,10 @@ impl Driver {
                 }
                 rest = later;
             }
-            self.sockets.end_of_datagram();
-            if n % 16 == 15 && begun.elapsed() >= MAX_READ_TIME {
+            self.transport.end_of_datagram();
+            if n % 16 == 15 && self.platform.now() - begun >= MAX_READ_TIME {
                 tokio::task::yield_now().await;
-                begun = std::time::Instant::now();
+                begun = self.platform.now();
             }
         }
         true
@@ -275,7 +251,7 @@ impl Driver {
     fn input(&mut self, input: Input<'_>) {
         self.node.handle_input(input, self.clock.now());
         if let Some((member, rtt)) = self.node.take_measured() {
-            self.clock.rtts.set(member, rtt);
+            self.clock.context.set_rtt(member, rtt);
             #[cfg(feature = "metrics")]
             crate::telemetry::metrics::round_trip(rtt);
         }
@@ -289,19 +265,18 @@ impl Driver {
         while let Some(output) = self.node.poll_output() {
             match output {
                 Output::Transmit { to, bytes, probe } => self.transmit(to, bytes, probe),
-                Output::TransmitFromNewSocket { to, bytes } => {
-                    self.send_from_new_socket(to, &bytes)
-                }
+                Output::TransmitFromNewSocket { to, bytes } => self.send_from_new_socket(to, bytes),
                 Output::ProbeHost { member, probe } => self.probe_host(member, probe),
                 Output::OpenLifeline { lifeline, to, bytes } => {
-                    self.lifelines.open(lifeline, self.sockets.source_for(to), to, bytes);
+                    self.lifelines.open(lifeline, self.transport.connect(to), bytes);
                 }
                 Output::CloseLifeline(lifeline) => self.lifelines.close(lifeline),
                 Output::Event(event) => self.queue_event(event),
                 Output::ResolveSeeds => self.state.lookup_wanted = true,
                 Output::Answered { addr, is_own: true } => self.seeds.set_own(addr),
                 Output::Answered { addr, is_own: false } => {
-                    self.seeds.mark_answering(|contact| contact == addr);
+                    self.seeds
+                        .mark_answering(self.platform.time_of_day(), |contact| contact == addr);
                     self.state.seed_warnings.seed_answered();
                 }
                 Output::Connected { request, report } => {
@@ -313,7 +288,7 @@ impl Driver {
                     }
                 }
                 Output::Quorum(answering) => {
-                    self.publisher.contacts.send_replace(answering);
+                    self.publisher.contacts.modify(|count| *count = answering);
                 }
                 Output::Ponged { request, rtt } => {
                     if let Some(answer) = self.state.pings.remove(&request) {
@@ -352,13 +327,7 @@ impl Driver {
                 Output::NewCookie { key, cookie } => {
                     self.state.unsaved = Some((key, cookie.to_cookie()));
                 }
-                Output::Stopped(reason) => {
-                    self.publish();
-                    // No snapshot contains this event, so it needs a version of its own.
-                    self.state.version += 1;
-                    self.publish_event(Event::Stopped(reason));
-                    self.state.stopped = Some(reason);
-                }
+                Output::Stopped(_) => self.publisher.stop_reason = Some(StopReason::Left),
                 _ => {}
             }
         }
@@ -375,30 +344,28 @@ impl Driver {
         self.state.metrics.sent.count(&bytes);
         if let Some(probe) = probe
             && self.state.awaiting_refusal.len() < MAX_PROBE_SOCKETS
-            && let Ok(socket) = udp::send_connected(&bytes, self.sockets.source_for(to), to)
+            && let Some(refused) = self.transport.send_probe(&bytes, to)
         {
-            self.state.awaiting_refusal.spawn(async move {
-                udp::is_refused(&socket).await.then_some(Input::Refused(probe))
-            });
+            let answer = async move { refused.await.then_some(Input::Refused(probe)) };
+            self.state.awaiting_refusal.spawn(answer);
             return;
         }
-        if !self.sockets.send(&bytes, to) {
+        if !self.transport.send(&bytes, to) {
             self.state.not_sent += 1;
         }
     }
 
     /// Sends a datagram from a new socket, where its reply arrives.
-    fn send_from_new_socket(&mut self, to: SocketAddr, bytes: &[u8]) {
+    fn send_from_new_socket(&mut self, to: SocketAddr, bytes: Vec<u8>) {
         if self.state.awaiting_reply.len() >= MAX_PROBE_SOCKETS {
             return;
         }
-        let Ok(socket) = udp::send_connected(bytes, self.sockets.source_for(to), to) else {
-            return;
-        };
-        self.state.awaiting_reply.spawn(async move {
-            let reply = udp::receive_reply(socket).await?;
-            Some((to, reply))
-        });
+        match self.transport.send_from_new_socket(&bytes, to) {
+            Some(reply) => {
+                _ = self.state.awaiting_reply.spawn(async move { Some((to, reply.await?)) })
+            }
+            None => self.transmit(to, bytes, None),
+        }
     }
 
     fn probe_host(&mut self, member: SocketAddr, probe: ProbeId) {
@@ -406,10 +373,9 @@ impl Driver {
         if self.state.blocked.contains(&member) || self.state.host_probes.len() >= MAX_HOST_PROBES {
             return;
         }
-        let from = self.sockets.source_for(member);
-        self.state.host_probes.spawn(async move {
-            icmp::host_responds(from, member).await.then_some(Input::HostAnswered(probe))
-        });
+        let responds = self.transport.probe_host(member);
+        let answer = async move { responds.await.then_some(Input::HostAnswered(probe)) };
+        self.state.host_probes.spawn(answer);
     }
 
     /// Starts a look-up of all seed sources, unless one is running.
@@ -417,8 +383,9 @@ impl Driver {
         if self.state.lookup_wanted && self.state.lookups.is_empty() {
             self.state.lookup_wanted = false;
             let seeds = Arc::clone(&self.seeds);
+            let platform = Arc::clone(&self.platform);
             let lookup = async move {
-                let contacts = seeds.resolve_all().await;
+                let contacts = seeds.resolve_all(|| platform.time_of_day()).await;
                 if seeds.have_all_answered() {
                     Input::SeedsResolved(contacts)
                 } else {
@@ -441,22 +408,19 @@ impl Driver {
             );
             return;
         };
-        self.state.saving.spawn(in_background(move || save(cookie).then_some(key)));
+        self.state.saving.spawn(self.platform.unblock(move || save(cookie).then_some(key)));
     }
 
     /// Logs a warning if the node has no members and no seed answers.
     fn check_seed_warnings(&mut self) {
         let snapshot = self.snapshot();
-        let is_alone = snapshot.live() == 1;
-        self.state
-            .seed_warnings
-            .check(is_alone, || self.seeds.addresses(&snapshot.local().endpoints));
+        let is_alone = snapshot.others().next().is_none();
+        self.state.seed_warnings.check(
+            is_alone,
+            || self.seeds.addresses(&snapshot.local().endpoints),
+            |seed| self.transport.connect(seed),
+        );
     }
-}
-
-fn unix_millis() -> u64 {
-    let since = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// Waits until the list of siblings changes and returns it. Never returns if there is no such list

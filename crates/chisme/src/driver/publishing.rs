@@ -2,30 +2,44 @@
 
 use std::sync::Arc;
 
-use chisme_proto::{Event as NodeEvent, QuorumCount, StopReason};
+use chisme_proto::{Event as NodeEvent, MemberState, QuorumCount};
 use chisme_view::Snapshot;
-use tokio::sync::{broadcast, watch};
+use tokio::sync::broadcast;
 
 use super::Driver;
-use crate::view::event::{Event, Versioned};
+use crate::view::clock::Clock;
+use crate::view::event::{StopReason, Versioned};
+use crate::view::latest;
 use crate::view::snapshot::Published;
 use crate::view::subscriptions::Deliverer;
 
 /// The channels from the task to its handles.
 #[derive(Debug)]
 pub(crate) struct Publisher {
-    pub(crate) snapshots: watch::Sender<Published>,
-    pub(crate) contacts: watch::Sender<QuorumCount>,
+    pub(crate) snapshots: latest::Sender<Published>,
+    pub(crate) contacts: latest::Sender<QuorumCount>,
     pub(crate) events: broadcast::Sender<Arc<Versioned>>,
     pub(crate) messages: Deliverer,
-    pub(crate) stopped: watch::Sender<Option<StopReason>>,
+    pub(crate) clock: Clock,
+    /// Set when the task is about to end in an orderly way.
+    pub(crate) stop_reason: Option<StopReason>,
+}
+
+/// However the task ends, its last view says so.
+impl Drop for Publisher {
+    fn drop(&mut self) {
+        self.snapshots.modify(|published| {
+            published.withdraw(MemberState::Down, &self.clock);
+            published.stopped = Some(self.stop_reason.unwrap_or(StopReason::Crashed));
+        });
+    }
 }
 
 impl Driver {
     /// Keeps an event of the node until the next [`publish`](Self::publish).
     pub(super) fn queue_event(&mut self, event: NodeEvent) {
         if let NodeEvent::Down(member) | NodeEvent::Left(member) = &event {
-            self.clock.rtts.forget(member.session);
+            self.clock.context.forget_rtt(member.session);
         }
         self.state.events.push(event);
     }
@@ -41,7 +55,7 @@ impl Driver {
         // readers of a Down must not.
         self.state.version += 1;
         if events.iter().any(changes_published) {
-            self.publisher.snapshots.send_modify(|published| {
+            self.publisher.snapshots.modify(|published| {
                 published.version = self.state.version;
                 published.update(&self.node, &self.clock, &events);
             });
@@ -51,7 +65,8 @@ impl Driver {
                 crate::telemetry::log::event(&event);
                 #[cfg(feature = "metrics")]
                 crate::telemetry::metrics::event(&event);
-                self.publish_event(event);
+                // Sending fails if no reader exists.
+                _ = self.publisher.events.send(Arc::new(Versioned::new(self.state.version, event)));
             }
         }
     }
@@ -59,23 +74,18 @@ impl Driver {
     /// Publishes the state of the node, which may change without an event.
     pub(super) fn publish_state(&mut self) {
         self.publish();
-        self.publisher.snapshots.send_modify(|published| published.reach = self.node.reach());
-    }
-
-    pub(super) fn publish_event(&mut self, event: Event) {
-        // Sending fails if no reader exists.
-        let version = self.state.version;
-        let _ = self.publisher.events.send(Arc::new(Versioned::new(version, event)));
+        self.publisher.snapshots.modify(|published| published.reach = self.node.reach());
     }
 
     pub(super) fn snapshot(&self) -> Arc<Snapshot> {
-        Arc::clone(&self.publisher.snapshots.borrow().snapshot)
+        self.publisher.snapshots.get().snapshot
     }
 
     /// Returns whether the snapshot has the same members as the node. The events of one batch have changed it.
     pub(super) fn snapshot_is_complete(&self) -> bool {
         let new = Published::of(&self.node, &self.clock, self.state.version);
-        self.snapshot().members() == new.snapshot.members()
+        let published = self.publisher.snapshots.get();
+        !published.is_member() || published.snapshot.members() == new.snapshot.members()
     }
 
     #[cfg(feature = "metrics")]

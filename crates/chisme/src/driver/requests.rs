@@ -5,15 +5,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chisme_proto::{
-    Command, Contact, ContactReport, Encryption, Input, KeyChange, KeyRing, MemberKeys, NodeName,
-    PublishError, RecordEdit, RecordError, RequestId,
+    Command, Contact, ContactReport, Encryption, Input, KeyChange, KeyRing, MemberKeys,
+    MemberState, NodeName, PublishError, RecordEdit, RecordError, RequestId,
 };
 use tokio::sync::oneshot;
 
 use super::Driver;
 use crate::driver::service_owners::GuardId;
-use crate::net::interfaces::{self, GuessedEndpoints};
+use crate::net::transport::Addresses;
 use crate::seed::Seeds;
+use crate::view::event::StopReason;
 use crate::view::status::{KeyUse, Status};
 
 /// The maximum number of blocked addresses.
@@ -40,6 +41,7 @@ pub(crate) enum Request {
         answer: oneshot::Sender<Result<(), PublishError>>,
     },
     Leave,
+    Stop,
     TrackQuorum,
     SetKeys(Box<KeyRing>),
     Encrypt(Encryption),
@@ -84,7 +86,16 @@ impl Driver {
                 Command::Publish { request: id, topic, data }
             }
             Request::Forget(name) => Command::Forget(name),
-            Request::Leave => Command::Leave,
+            Request::Leave => {
+                // Before any peer hears of it, and takes over.
+                let snapshots = &self.publisher.snapshots;
+                snapshots.modify(|published| published.withdraw(MemberState::Left, &self.clock));
+                Command::Leave
+            }
+            Request::Stop => {
+                self.publisher.stop_reason.get_or_insert(StopReason::Stopped);
+                return;
+            }
             Request::TrackQuorum => Command::TrackQuorum,
             Request::SetKeys(keys) => {
                 if self.save_cookie.is_some() {
@@ -104,10 +115,8 @@ impl Driver {
                 Command::ResolveSeeds
             }
             Request::Advertise(addrs) => {
-                let bound = self.sockets.local_addrs();
-                let (endpoints, is_guess) = interfaces::advertised(&bound, &addrs);
-                self.guess = is_guess.then(|| GuessedEndpoints::new(bound, endpoints));
-                Command::SetAddresses { endpoints, all: interfaces::addresses() }
+                let Addresses { endpoints, all, .. } = self.transport.advertise(&addrs);
+                Command::SetAddresses { endpoints, all }
             }
             Request::Block(addrs) => {
                 self.state.blocked = addrs.into_iter().take(MAX_BLOCKED).collect();
@@ -160,8 +169,9 @@ impl Driver {
         }
         let snapshot = self.snapshot();
         // A seed that is a member answers, even if nobody has dialled it since.
-        self.seeds
-            .mark_answering(|addr| snapshot.others().any(|member| member.endpoints.contains(addr)));
+        self.seeds.mark_answering(self.platform.time_of_day(), |addr| {
+            snapshot.others().any(|member| member.endpoints.contains(addr))
+        });
         Status {
             node,
             seeds: self.seeds.status(),
@@ -177,30 +187,9 @@ impl Driver {
     /// and no seed answers. Otherwise 0.
     fn unanswered(&self) -> usize {
         let snapshot = self.snapshot();
-        if snapshot.live() > 1 || self.state.seed_warnings.seed_answers() {
+        if snapshot.others().next().is_some() || self.state.seed_warnings.seed_answers() {
             return 0;
         }
         self.seeds.addresses(&snapshot.local().endpoints).others.len()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use chisme_proto::{Cookie, Session};
-
-    use super::*;
-    use crate::Cluster;
-
-    #[tokio::test]
-    async fn advertised_address_of_the_user_ends_the_guess() {
-        let any = "0.0.0.0:0".parse().expect("an address");
-        let builder = Cluster::builder("a@h").cookie(Cookie::random()).bind(any);
-        let (_handle, mut driver) = builder.open(Session::from_u64(1)).expect("it opens");
-        assert!(driver.guess.is_some());
-        let addr = "192.0.2.1:4747".parse().expect("an address");
-        driver.handle_request(Request::Advertise(vec![addr]));
-        assert!(driver.guess.is_none(), "a new address of the host would replace that of the user");
-        driver.handle_request(Request::Advertise(Vec::new()));
-        assert!(driver.guess.is_some());
     }
 }

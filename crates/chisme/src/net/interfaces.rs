@@ -6,7 +6,8 @@ use std::path::Path;
 use chisme_proto::Endpoints;
 use if_addrs::{IfAddr, Interface};
 
-use crate::net::address_watch::AddressWatch;
+use super::address_watch::AddressWatch;
+use super::transport::wanted_endpoints;
 
 /// Guessed endpoints. They change when the host joins another network, or gets another address there.
 #[derive(Debug)]
@@ -49,16 +50,8 @@ pub(crate) fn advertised(bound: &[SocketAddr], advertise: &[SocketAddr]) -> (End
     if advertise.is_empty() {
         return guess(bound);
     }
-    let mut endpoints = Endpoints::default();
+    let mut endpoints = wanted_endpoints(bound, advertise);
     let (others, _) = guess(bound);
-    for addr in advertise {
-        let same_family = bound.iter().find(|bound| bound.is_ipv4() == addr.is_ipv4());
-        let port = match addr.port() {
-            0 => same_family.or(bound.first()).map_or(0, SocketAddr::port),
-            port => port,
-        };
-        endpoints.set(SocketAddr::new(addr.ip(), port));
-    }
     // Those who share a network with this host may try these, too.
     for addr in others.all().filter(|addr| !addr.ip().is_loopback()) {
         endpoints.add_last(addr);

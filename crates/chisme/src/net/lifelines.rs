@@ -10,13 +10,11 @@ use std::time::Duration;
 
 use chisme_proto::{IpNet, LifelineId, MAX_DATAGRAM, is_allowed};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
-use super::tcp;
-use super::udp::Sockets;
+use super::transport::{Connecting, Connection, Listener, Transport};
 
 /// The limits of connections that others have opened, for each listening socket: in all, and from one IP address.
 /// Three are usual.
@@ -64,12 +62,12 @@ pub(crate) enum LifelineEvent {
 }
 
 impl Lifelines {
-    /// Listens for connections at the addresses of the sockets, from the `allowed` networks or, if there are none, from
+    /// Listens for connections at the addresses of the transport, from the `allowed` networks or, if there are none, from
     /// all. An address that another program uses is left out.
-    pub(crate) fn listen(sockets: &Sockets, allowed: &[IpNet]) -> Self {
+    pub(crate) fn listen(transport: &mut dyn Transport, allowed: &[IpNet]) -> Self {
         let (sender, accepted) = mpsc::channel(MAX_PENDING_FIRST_BYTES);
         let mut listeners = JoinSet::new();
-        for (addr, listener) in sockets.listeners() {
+        for (addr, listener) in transport.listen() {
             match listener {
                 Ok(listener) => {
                     _ = listeners.spawn(accept(listener, allowed.to_vec(), sender.clone()))
@@ -93,8 +91,8 @@ impl Lifelines {
         }
     }
 
-    pub(crate) fn open(&mut self, id: LifelineId, from: IpAddr, to: SocketAddr, bytes: Vec<u8>) {
-        let held = self.opened.spawn(async move { (id, hold(from, to, &bytes).await) });
+    pub(crate) fn open(&mut self, id: LifelineId, connecting: Connecting, bytes: Vec<u8>) {
+        let held = self.opened.spawn(async move { (id, hold(connecting, &bytes).await) });
         self.handles.insert(id, held);
     }
 
@@ -107,6 +105,7 @@ impl Lifelines {
     pub(crate) async fn next_event(&mut self) -> LifelineEvent {
         loop {
             tokio::select! {
+                biased;
                 Some(ended) = self.opened.join_next() => {
                     // An aborted one was closed by this node.
                     if let Ok((lifeline, was_open)) = ended {
@@ -122,8 +121,8 @@ impl Lifelines {
 }
 
 /// Opens a lifeline and waits for its end. Returns whether it was open.
-async fn hold(from: IpAddr, to: SocketAddr, bytes: &[u8]) -> bool {
-    let connected = timeout(CONNECT_TIMEOUT, tcp::connect(from, to)).await;
+async fn hold(connecting: Connecting, bytes: &[u8]) -> bool {
+    let connected = timeout(CONNECT_TIMEOUT, connecting).await;
     let Ok(Ok(mut stream)) = connected else { return false };
     let len = u16::try_from(bytes.len()).expect("a datagram is far below 64 KiB");
     // An error shows again at the end.
@@ -133,23 +132,28 @@ async fn hold(from: IpAddr, to: SocketAddr, bytes: &[u8]) -> bool {
 }
 
 /// Waits until the connection is closed. Peers send nothing more on a lifeline, so another byte also counts as its end.
-async fn wait_for_end(stream: &mut TcpStream) {
+async fn wait_for_end(stream: &mut Connection) {
     let _ = stream.read(&mut [0]).await;
 }
 
 /// Accepts connections within the limits, and closes those above them at once.
-async fn accept(listener: TcpListener, allowed: Vec<IpNet>, node: mpsc::Sender<FirstBytes>) {
+async fn accept(
+    mut listener: Box<dyn Listener>,
+    allowed: Vec<IpNet>,
+    node: mpsc::Sender<FirstBytes>,
+) {
     let mut kept = JoinSet::new();
     let mut sources = BTreeMap::<IpAddr, usize>::new();
     loop {
         tokio::select! {
+            biased;
             Some(Ok(source)) = kept.join_next() => {
                 match sources.get_mut(&source) {
                     Some(count) if *count > 1 => *count -= 1,
                     _ => _ = sources.remove(&source),
                 }
             }
-            accepted = listener.accept() => {
+            accepted = listener.next() => {
                 let Ok((stream, from)) = accepted else {
                     sleep(ACCEPT_ERROR_PAUSE).await;
                     continue;
@@ -173,7 +177,7 @@ async fn accept(listener: TcpListener, allowed: Vec<IpNet>, node: mpsc::Sender<F
 }
 
 /// Keeps a connection open if the node accepts its first bytes.
-async fn keep(mut stream: TcpStream, from: SocketAddr, node: mpsc::Sender<FirstBytes>) {
+async fn keep(mut stream: Connection, from: SocketAddr, node: mpsc::Sender<FirstBytes>) {
     let Ok(Some(bytes)) = timeout(FIRST_BYTES_TIMEOUT, read_first_bytes(&mut stream)).await else {
         return;
     };
@@ -186,7 +190,7 @@ async fn keep(mut stream: TcpStream, from: SocketAddr, node: mpsc::Sender<FirstB
     }
 }
 
-async fn read_first_bytes(stream: &mut TcpStream) -> Option<Vec<u8>> {
+async fn read_first_bytes(stream: &mut Connection) -> Option<Vec<u8>> {
     let len = usize::from(stream.read_u16().await.ok()?);
     if len > MAX_DATAGRAM {
         return None;
@@ -201,6 +205,7 @@ mod tests {
     use std::io::{ErrorKind, Read};
 
     use socket2::{Domain, Socket, Type};
+    use tokio::net::TcpListener;
     use tokio::time::Instant;
 
     use super::*;
@@ -219,7 +224,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let addr = listener.local_addr().expect("it is bound");
         let (node, _first_bytes) = mpsc::channel(MAX_PENDING_FIRST_BYTES);
-        tokio::spawn(accept(listener, Vec::new(), node));
+        tokio::spawn(accept(Box::new(listener), Vec::new(), node));
         // A paused clock stands still while a blocking task runs, so no timeout closes a connection.
         let client = tokio::task::spawn_blocking(move || {
             let mut streams: Vec<_> = hosts.iter().map(|&host| connect_from(host, addr)).collect();
@@ -251,7 +256,7 @@ mod tests {
         let (stream, from) = listener.accept().await.expect("a connection");
         let (node, _first_bytes) = mpsc::channel(MAX_PENDING_FIRST_BYTES);
         let accepted = Instant::now();
-        keep(stream, from, node).await;
+        keep(Box::new(stream), from, node).await;
         assert_eq!(accepted.elapsed(), Duration::from_secs(1));
     }
 }

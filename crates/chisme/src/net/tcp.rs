@@ -7,6 +7,9 @@ use std::time::Duration;
 use socket2::{Domain, SockRef, Socket as RawSocket, TcpKeepalive, Type};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
+use super::transport::{Connection, Listener};
+use crate::system::BoxFuture;
+
 /// How long a TCP connection is idle before the kernel asks whether the other end still is there. Firewalls forget
 /// idle connections after some minutes.
 const KEEPALIVE: Duration = Duration::from_secs(60);
@@ -39,4 +42,13 @@ pub(super) fn listen(addr: SocketAddr, dual_stack: bool) -> io::Result<TcpListen
     raw.bind(&addr.into())?;
     raw.listen(BACKLOG)?;
     TcpListener::from_std(raw.into())
+}
+
+impl Listener for TcpListener {
+    fn next(&mut self) -> BoxFuture<'_, io::Result<(Connection, SocketAddr)>> {
+        Box::pin(async {
+            let (stream, from) = self.accept().await?;
+            Ok((Box::new(stream) as Connection, from))
+        })
+    }
 }

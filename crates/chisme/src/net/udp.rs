@@ -2,7 +2,6 @@
 
 use std::io::{self, IoSliceMut};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::ops::RangeInclusive;
 use std::os::fd::AsFd;
 use std::time::Duration;
 
@@ -14,6 +13,7 @@ use tokio::time::timeout;
 
 use super::reply_source::ReplySources;
 use super::tcp;
+use super::transport::Received;
 
 /// The socket buffers hold a burst of datagrams until the task runs. The kernel may grant less.
 ///
@@ -21,9 +21,6 @@ use super::tcp;
 /// ten seconds old, and be called down. Among 1,000 agents on two processors, that went on for minutes with 1 MiB.
 const RECEIVE_BUFFER: usize = 128 << 10;
 const SEND_BUFFER: usize = 256 << 10;
-
-/// The size of the buffer for datagrams that the kernel has put together.
-pub(crate) const MAX_RECEIVE_BYTES: usize = 1 << 16;
 
 /// The maximum number of errors of earlier datagrams that one call skips.
 const MAX_ERRORS: usize = 64;
@@ -38,17 +35,6 @@ pub(crate) struct Sockets {
     /// Selects the socket to read first, so that a flood on one does not starve the other.
     turn: usize,
     sources: ReplySources,
-}
-
-/// Datagrams of one sender, which the kernel may have put together.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Received {
-    pub(crate) from: SocketAddr,
-    pub(crate) len: usize,
-    /// The length of each datagram. Only the last one may be shorter.
-    pub(crate) segment_len: usize,
-    /// The address of this host to which they were sent, if it may have several.
-    at: Option<IpAddr>,
 }
 
 #[derive(Debug)]
@@ -71,25 +57,6 @@ impl Sockets {
             all.push(socket);
         }
         Ok(Self { all, turn: 0, sources: ReplySources::default() })
-    }
-
-    /// Binds all addresses of this host, at the first of `ports` that is free.
-    pub(crate) fn bind_first_free(ports: RangeInclusive<u16>) -> io::Result<Self> {
-        let mut refused = io::Error::from(io::ErrorKind::AddrInUse);
-        for port in ports {
-            for any in [IpAddr::V6(Ipv6Addr::UNSPECIFIED), IpAddr::V4(Ipv4Addr::UNSPECIFIED)] {
-                match Self::bind(&[SocketAddr::new(any, port)]) {
-                    Ok(sockets) => return Ok(sockets),
-                    Err((_, error)) if error.kind() == io::ErrorKind::AddrInUse => {
-                        refused = error;
-                        break;
-                    }
-                    // This host has no IPv6: try IPv4 alone.
-                    Err((_, error)) => refused = error,
-                }
-            }
-        }
-        Err(refused)
     }
 
     pub(crate) fn local_addrs(&self) -> Vec<SocketAddr> {
@@ -120,8 +87,8 @@ impl Sockets {
             match socket.try_receive(buffer) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
                 Err(error) => last = error,
-                Ok(received) => {
-                    self.sources.arrived(received.from, received.at);
+                Ok((received, at)) => {
+                    self.sources.arrived(received.from, at);
                     return Ok(received);
                 }
             }
@@ -244,7 +211,8 @@ impl Socket {
         self.messages.try_send((&self.udp).into(), &datagram).is_ok()
     }
 
-    fn try_receive(&self, buffer: &mut [u8]) -> io::Result<Received> {
+    /// Also returns the address of this host to which the datagrams were sent, if it may have several.
+    fn try_receive(&self, buffer: &mut [u8]) -> io::Result<(Received, Option<IpAddr>)> {
         for _ in 0..MAX_ERRORS {
             let mut found = [RecvMeta::default()];
             let received = self.udp.try_io(Interest::READABLE, || {
@@ -259,7 +227,7 @@ impl Socket {
                     if self.local.ip().is_unspecified() {
                         at = dst_ip.map(|ip| ip.to_canonical());
                     }
-                    return Ok(Received { from, len, segment_len: stride.max(1), at });
+                    return Ok((Received { from, len, segment_len: stride.max(1) }, at));
                 }
                 // The kernel reports an ICMP error of an earlier datagram: skip it.
                 Err(error) if is_about_a_peer(&error) => {}

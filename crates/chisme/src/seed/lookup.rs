@@ -1,5 +1,7 @@
 //! What all lookups share: settings, timeouts, and waiting for several at once.
 
+use std::fmt::Debug;
+use std::net::IpAddr;
 #[cfg(feature = "dns")]
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -8,6 +10,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::SeedError;
+use crate::system::BoxFuture;
 
 /// The maximum duration of one look-up, including all its queries.
 pub(super) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -34,8 +37,17 @@ impl ResolverSettings {
     }
 }
 
+/// Looks names up: in DNS, or in a simulated network.
+pub(crate) trait NameService: Debug + Send + Sync {
+    /// Returns all addresses of a host.
+    fn addresses<'a>(&'a self, host: &'a str) -> BoxFuture<'a, Result<Vec<IpAddr>, SeedError>>;
+
+    /// Returns the targets of an SRV name.
+    fn targets<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Vec<Target>, SeedError>>;
+}
+
 /// A target of an SRV record.
-pub(super) struct Target {
+pub(crate) struct Target {
     pub(super) host: String,
     /// Zero stands for the default port.
     pub(super) port: u16,

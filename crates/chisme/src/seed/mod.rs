@@ -15,16 +15,17 @@ mod sources;
 mod syntax;
 #[cfg(feature = "dns")]
 mod system_files;
-pub(crate) mod warnings;
 
 use std::net::SocketAddr;
 
-pub use chisme_proto::Contact;
+pub use chisme_proto::{Contact, SeedCadence};
 pub use lookup::ResolverSettings;
+pub(crate) use lookup::{NameService, Target};
 pub use resolver::Resolver;
+#[doc(hidden)]
+pub use sources::Seeds;
 pub use sources::{
-    ChannelSeeds, DnsSeeds, FileSeeds, SeedFuture, SeedOutcome, SeedSource, SeedStatus, Seeds,
-    StaticSeeds,
+    ChannelSeeds, DnsSeeds, FileSeeds, SeedFuture, SeedOutcome, SeedSource, SeedStatus, StaticSeeds,
 };
 pub(crate) use sources::{SeedAddresses, dns_sources};
 pub use syntax::{ParseSeedError, Seed};

@@ -12,22 +12,29 @@ use tokio::time::Instant;
 use super::dns::Lookup;
 #[cfg(not(feature = "dns"))]
 use super::getaddrinfo::Lookup;
-use super::lookup::{GATHER_TIMEOUT, LOOKUP_TIMEOUT, ResolverSettings, gather};
+use super::lookup::{
+    GATHER_TIMEOUT, LOOKUP_TIMEOUT, NameService, ResolverSettings, Target, gather,
+};
 use super::syntax::SeedKind;
 use super::{Seed, SeedError};
+use crate::system::BoxFuture;
 
 /// Resolves seeds. Clones share one resolver. Nothing is cached, so the next look-up sees a changed
 /// record.
 #[derive(Clone, Debug)]
-pub struct Resolver(Arc<Lookup>);
+pub struct Resolver(Arc<dyn NameService>);
 
 impl Resolver {
     /// Returns a resolver with these settings. It reads and sends nothing before the first look-up.
     pub fn new(settings: ResolverSettings) -> Self {
-        Self(Arc::new(Lookup::new(settings)))
+        Self::with(Arc::new(SystemNames(Lookup::new(settings))))
     }
 
-    /// Returns all addresses that `seed` has now, within five seconds.
+    pub(crate) fn with(names: Arc<dyn NameService>) -> Self {
+        Self(names)
+    }
+
+    /// Returns all addresses that `seed` has now, within five seconds. Cancel safe.
     ///
     /// # Errors
     /// [`SeedError`] distinguishes a name that does not exist, a name without addresses, an error
@@ -94,18 +101,34 @@ impl Resolver {
         Ok(contacts)
     }
 
-    /// Returns all addresses of a host, or the address itself if it is a literal. If this host's own name cannot be
-    /// resolved, it stands for loopback.
+    /// Returns all addresses of a host, or the address itself if it is a literal.
     async fn addresses(&self, host: &str) -> Result<Vec<IpAddr>, SeedError> {
-        if let Ok(ip) = host.parse() {
-            return Ok(vec![ip]);
+        match host.parse() {
+            Ok(ip) => Ok(vec![ip]),
+            Err(_) => self.0.addresses(host).await,
         }
-        match self.0.addresses(host).await {
-            Err(_) if is_this_host(host) => {
-                Ok(vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()])
+    }
+}
+
+/// The names that this host knows.
+#[derive(Debug)]
+struct SystemNames(Lookup);
+
+impl NameService for SystemNames {
+    /// If this host's own name cannot be resolved, it stands for loopback.
+    fn addresses<'a>(&'a self, host: &'a str) -> BoxFuture<'a, Result<Vec<IpAddr>, SeedError>> {
+        Box::pin(async move {
+            match self.0.addresses(host).await {
+                Err(_) if is_this_host(host) => {
+                    Ok(vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()])
+                }
+                result => result,
             }
-            result => result,
-        }
+        })
+    }
+
+    fn targets<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Vec<Target>, SeedError>> {
+        Box::pin(self.0.targets(name))
     }
 }
 

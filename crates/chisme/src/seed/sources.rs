@@ -267,8 +267,8 @@ impl Seeds {
     }
 
     /// Asks all sources in parallel and returns all contacts. For a source that fails, it returns
-    /// the contacts of its last successful look-up.
-    pub async fn resolve_all(&self) -> Vec<Contact> {
+    /// the contacts of its last successful look-up. `clock` returns the time of day.
+    pub async fn resolve_all(&self, clock: impl Fn() -> SystemTime) -> Vec<Contact> {
         let mut lookups = JoinSet::new();
         let mut tasks = Vec::new();
         for source in &self.sources {
@@ -285,7 +285,7 @@ impl Seeds {
                 Err(panicked) => (panicked.id(), Err(SeedError::Other(panicked.to_string()))),
             };
             if let Some(n) = tasks.iter().position(|&id| id == task) {
-                self.note(n, result);
+                self.note(n, result, clock());
             }
         }
         self.known()
@@ -309,7 +309,7 @@ impl Seeds {
         interleave(answers.iter().map(|answer| &*answer.good).collect())
     }
 
-    fn note(&self, n: usize, result: Result<Vec<Contact>, SeedError>) {
+    fn note(&self, n: usize, result: Result<Vec<Contact>, SeedError>, now: SystemTime) {
         let source = self.sources[n].name();
         let result = result.and_then(|contacts| self.restrict(contacts));
         let mut answers = self.answers.lock().unwrap_or_else(PoisonError::into_inner);
@@ -322,7 +322,7 @@ impl Seeds {
             log_change(&source, &last);
         }
         answer.last = last;
-        answer.at = Some(SystemTime::now());
+        answer.at = Some(now);
         if let Ok(mut contacts) = result
             && !contacts.is_empty()
         {
@@ -341,11 +341,11 @@ impl Seeds {
     }
 
     /// Records that another node answers at each contact for which `is_there` returns true.
-    pub(crate) fn mark_answering(&self, is_there: impl Fn(SocketAddr) -> bool) {
+    pub(crate) fn mark_answering(&self, now: SystemTime, is_there: impl Fn(SocketAddr) -> bool) {
         let mut answers = self.answers.lock().unwrap_or_else(PoisonError::into_inner);
         for answer in answers.iter_mut() {
             if answer.good.iter().any(|contact| is_there(contact.addr)) {
-                answer.answered = Some(SystemTime::now());
+                answer.answered = Some(now);
             }
         }
     }

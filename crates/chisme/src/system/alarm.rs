@@ -25,6 +25,11 @@ impl Alarm {
         Self { timerfd, armed: None }
     }
 
+    /// Creates a timer that follows the clock of the tokio runtime, which may be paused.
+    pub(crate) const fn of_runtime() -> Self {
+        Self { timerfd: None, armed: None }
+    }
+
     /// Waits until `deadline`. It may return early after a call with another deadline was cancelled. Cancel safe.
     pub(crate) async fn wait(&mut self, deadline: Instant) {
         let Some(timerfd) = &self.timerfd else { return sleep_until(deadline).await };
@@ -91,7 +96,7 @@ mod tests {
 
     #[tokio::test]
     async fn alarm_follows_its_latest_deadline() {
-        for mut alarm in [Alarm::new(), Alarm { timerfd: None, armed: None }] {
+        for mut alarm in [Alarm::new(), Alarm::of_runtime()] {
             let distant = Instant::now() + Duration::from_secs(3_600);
             assert!(timeout(Duration::from_millis(1), alarm.wait(distant)).await.is_err());
             let soon = Instant::now() + Duration::from_millis(20);

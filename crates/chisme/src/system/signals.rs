@@ -8,7 +8,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 /// Waits until this process is asked to end: by SIGTERM, as systemd, Docker and Kubernetes do, or by Ctrl-C.
 ///
 /// Call it once, at the start of `main`, and await what it returns later. Signals count from the call on. One that comes earlier
-/// ends the process without a leave, and is lost if this is process 1 of a container.
+/// ends the process without a leave, and is lost if this is process 1 of a container. Cancel safe if you pin the future and keep it.
 ///
 /// # Panics
 /// Panics outside of a tokio runtime.

@@ -1,36 +1,61 @@
 //! Threads: the node has one of its own, so that nothing in a service can hold it up.
 
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::thread::ThreadId;
+use std::time::Duration;
 
 use tokio::sync::oneshot;
 use tracing::subscriber::NoSubscriber;
 
-/// Starts a thread with a tokio runtime that only `work` uses. Calls `end` with its result when the runtime is gone, and
-/// with it all sockets. If there can be no runtime, drops both.
-pub(crate) fn run<W, T>(
-    work: impl FnOnce() -> W + Send + 'static,
-    end: impl FnOnce(T) + Send + 'static,
-) -> io::Result<()>
-where
-    W: Future<Output = T>,
-{
-    let log = tracing::dispatcher::get_default(Clone::clone);
-    let thread = std::thread::Builder::new().name("chisme".to_owned());
-    thread.spawn(move || {
-        // A test may have a subscriber for its thread only. Without one, a service may set that of the process later.
-        let _subscriber = if log.is::<NoSubscriber>() {
-            None
-        } else {
-            Some(tracing::dispatcher::set_default(&log))
-        };
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let Ok(runtime) = runtime else { return };
-        let result = runtime.block_on(async { work().await });
-        drop(runtime);
-        end(result);
-    })?;
-    Ok(())
+use super::BoxFuture;
+
+/// How long [`NodeThread::join`] blocks at most. A node ends within a millisecond, unless a seed source blocks its thread.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The thread of a node.
+#[derive(Debug)]
+pub(crate) struct NodeThread {
+    id: ThreadId,
+    /// Disconnects when the thread has closed its sockets.
+    ended: Mutex<mpsc::Receiver<()>>,
+}
+
+impl NodeThread {
+    /// Starts a thread with a tokio runtime that only `node` uses. Drops `on_end` when the runtime is gone, and with it
+    /// all sockets. If there can be no runtime, drops both.
+    pub(crate) fn spawn(node: BoxFuture<'static, ()>, on_end: Box<dyn Send>) -> io::Result<Self> {
+        let log = tracing::dispatcher::get_default(Clone::clone);
+        let (running, ended) = mpsc::channel();
+        let thread = std::thread::Builder::new().name("chisme".to_owned());
+        let thread = thread.spawn(move || {
+            // These are dropped last, also in a panic.
+            let _running = running;
+            let _on_end = on_end;
+            // A test may have a subscriber for its thread only. Without one, a service may set that of the process later.
+            let _subscriber = if log.is::<NoSubscriber>() {
+                None
+            } else {
+                Some(tracing::dispatcher::set_default(&log))
+            };
+            if let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build()
+            {
+                runtime.block_on(node);
+            }
+        })?;
+        Ok(Self { id: thread.thread().id(), ended: Mutex::new(ended) })
+    }
+
+    /// Blocks until the node, which must have been told to stop, has closed its sockets.
+    pub(crate) fn join(&self) {
+        if std::thread::current().id() != self.id {
+            _ = self
+                .ended
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .recv_timeout(JOIN_TIMEOUT);
+        }
+    }
 }
 
 /// Runs work that takes a while on a new thread. If the system has no thread left, runs it here.

@@ -5,34 +5,32 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
 use chisme_proto::{Event as NodeEvent, Instant, MemberView};
-use chisme_view::{Member, RoundTrips};
+use chisme_view::{Member, NodeContext};
 
 use super::event::Event;
+use crate::platform::Platform;
 
 /// Converts the time of the state machine, which starts with the driver, to the time of day.
 #[derive(Clone, Debug)]
 pub(crate) struct Clock {
+    platform: Arc<dyn Platform>,
     start: std::time::Instant,
     start_of_day: SystemTime,
-    /// The round-trip times of the members in the view.
-    pub(crate) rtts: RoundTrips,
+    /// The round-trip times and random numbers of the members in the view.
+    pub(crate) context: NodeContext,
     /// When the node last heard another one, in nanoseconds after the start. 0 if never.
     heard: Arc<AtomicU64>,
 }
 
 impl Clock {
-    pub(crate) fn start() -> Self {
-        Self {
-            start: std::time::Instant::now(),
-            start_of_day: SystemTime::now(),
-            rtts: RoundTrips::default(),
-            heard: Arc::default(),
-        }
+    pub(crate) fn start(platform: Arc<dyn Platform>, context: NodeContext) -> Self {
+        let (start, start_of_day) = (platform.now(), platform.time_of_day());
+        Self { platform, start, start_of_day, context, heard: Arc::default() }
     }
 
     pub(crate) fn now(&self) -> Instant {
-        let nanos = u64::try_from(self.start.elapsed().as_nanos()).unwrap_or(u64::MAX);
-        Instant::from_nanos(nanos)
+        let elapsed = self.platform.now() - self.start;
+        Instant::from_nanos(u64::try_from(elapsed.as_nanos()).unwrap_or(u64::MAX))
     }
 
     pub(crate) fn set_heard(&self, at: Option<Instant>) {
@@ -45,7 +43,7 @@ impl Clock {
         (at > 0).then(|| Instant::from_nanos(at))
     }
 
-    /// Converts `at` for tokio's timers.
+    /// Converts `at` for the timers of the node's runtime.
     pub(crate) fn to_tokio(&self, at: Instant) -> tokio::time::Instant {
         (self.start + Duration::from_nanos(at.as_nanos())).into()
     }
@@ -56,7 +54,7 @@ impl Clock {
 
     pub(crate) fn member(&self, view: MemberView) -> Member {
         let since = self.time_of_day(view.since);
-        Member::new(view, since, &self.rtts)
+        Member::new(view, since, &self.context)
     }
 
     /// Converts an event of the state machine to the public type. None for a kind that this crate
@@ -104,7 +102,8 @@ mod tests {
         let mut view = MemberView::new(name, Session::from_u64(1), Endpoints::default());
         view.state = MemberState::Suspect;
         view.is_busy = true;
-        let event = Clock::start().event(NodeEvent::Busy(view));
+        let clock = Clock::start(Arc::new(crate::platform::OperatingSystem), NodeContext::new(0));
+        let event = clock.event(NodeEvent::Busy(view));
         let Some(Event::Busy(member)) = event else { panic!("{event:?}") };
         assert!(member.is_busy);
     }

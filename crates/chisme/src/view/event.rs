@@ -1,9 +1,10 @@
 //! The events that a node reports to its service.
 
+use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use chisme_proto::{NodeName, Record, Refusal, Rejection, StopReason};
+use chisme_proto::{NodeName, Record, Refusal, Rejection};
 use chisme_view::{Member, Snapshot};
 
 /// The maximum number of events that wait for the slowest reader. A reader that exceeds it gets
@@ -18,7 +19,8 @@ pub(crate) const EVENT_CAPACITY: usize = 1_024;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Event {
-    /// The current view. It is the first event, and follows every [`Lagged`](Self::Lagged).
+    /// The view when the stream was opened, as its first event. The members in it get no `Up`. The current view follows
+    /// every [`Lagged`](Self::Lagged).
     Snapshot(Arc<Snapshot>),
     /// A member is up.
     Up(Member),
@@ -81,6 +83,28 @@ pub enum Event {
     Lagged(u64),
     /// The node has stopped; this is the last event.
     Stopped(StopReason),
+}
+
+/// Why a node has stopped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum StopReason {
+    /// It has [left](crate::Cluster::leave) the cluster.
+    Left,
+    /// It was [stopped](crate::Cluster::stop), or its last handle was dropped.
+    Stopped,
+    /// It has panicked, or a simulated fault has killed it.
+    Crashed,
+}
+
+impl fmt::Display for StopReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Left => "left",
+            Self::Stopped => "stopped",
+            Self::Crashed => "crashed",
+        })
+    }
 }
 
 /// An event and the version of the snapshot that first contains it. The channel has [`EVENT_CAPACITY`] places, which take

@@ -2,6 +2,7 @@
 
 pub(crate) mod clock;
 pub(crate) mod event;
+pub(crate) mod latest;
 pub(crate) mod snapshot;
 pub(crate) mod status;
 pub(crate) mod subscriptions;

@@ -3,8 +3,9 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use chisme::seed::SeedCadence;
 use chisme::seed::{ResolverSettings, SeedError, SeedOutcome};
-use chisme::{Cluster, Cookie, SeedCadence};
+use chisme::{Cluster, Cookie};
 
 use crate::DEADLINE;
 use crate::name_server::{NameServer, ip, srv};

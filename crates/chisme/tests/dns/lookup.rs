@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::mpsc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use chisme::seed::{DnsSeeds, Resolver, ResolverSettings, SeedError, SeedOutcome, Seeds};
 use hickory_server::proto::op::ResponseCode;
@@ -116,7 +116,7 @@ async fn long_answer_comes_over_tcp() {
     let many = (0..300).map(|n| ip(&format!("10.0.{}.{}", n / 200, n % 200)));
     server.set("many.test.", many).await;
     let found = look_up(&resolver, "many.test").await.expect("found");
-    assert_eq!(found.len(), chisme::proto::MAX_SEEDS);
+    assert_eq!(found.len(), chisme_proto::MAX_SEEDS);
     assert!(server.over_tcp() > 0);
 }
 
@@ -161,7 +161,9 @@ async fn contacts_stay_in_use_after_failures() {
     let seed = DnsSeeds::new("x.test".parse().expect("a seed"), asking(server.addr()));
     let seeds = Seeds::new(vec![Box::new(seed)]);
     let resolve = async || {
-        let found = tokio::time::timeout(DEADLINE, seeds.resolve_all()).await.expect("in time");
+        let found = tokio::time::timeout(DEADLINE, seeds.resolve_all(SystemTime::now))
+            .await
+            .expect("in time");
         let addrs: Vec<String> = found.iter().map(|contact| contact.addr.to_string()).collect();
         let status = seeds.status().remove(0);
         let in_use: Vec<String> = status.contacts.iter().map(ToString::to_string).collect();

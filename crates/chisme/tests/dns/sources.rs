@@ -1,7 +1,7 @@
 //! Other seed sources, alone and together with sources that misbehave.
 
 use std::net::SocketAddr;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use chisme::seed::{
     ChannelSeeds, Contact, FileSeeds, Resolver, ResolverSettings, SeedError, SeedFuture,
@@ -65,7 +65,7 @@ async fn failing_source_does_not_affect_others() {
     let good = StaticSeeds(vec![contact(addr("10.0.0.1:1"))]);
     let seeds = Seeds::new(vec![Box::new(Endless), Box::new(Broken), Box::new(good)]);
     let start = Instant::now();
-    let found = seeds.resolve_all().await;
+    let found = seeds.resolve_all(SystemTime::now).await;
     assert_eq!(start.elapsed(), Duration::from_secs(5));
     assert_eq!(found, [contact(addr("10.0.0.1:1"))]);
     let status = seeds.status();
@@ -77,17 +77,17 @@ async fn failing_source_does_not_affect_others() {
 #[tokio::test]
 async fn contacts_of_source_are_limited() {
     let seeds = Seeds::new(vec![Box::new(Boundless)]);
-    assert_eq!(seeds.resolve_all().await.len(), chisme::proto::MAX_SEEDS);
-    assert_eq!(seeds.status()[0].contacts.len(), chisme::proto::MAX_SEEDS);
+    assert_eq!(seeds.resolve_all(SystemTime::now).await.len(), chisme_proto::MAX_SEEDS);
+    assert_eq!(seeds.status()[0].contacts.len(), chisme_proto::MAX_SEEDS);
 }
 
 #[tokio::test]
 async fn channel_gives_last_sent_contacts() {
     let (sender, receiver) = watch::channel(Vec::new());
     let seeds = Seeds::new(vec![Box::new(ChannelSeeds(receiver))]);
-    assert_eq!(seeds.resolve_all().await, []);
+    assert_eq!(seeds.resolve_all(SystemTime::now).await, []);
     sender.send_replace(vec![contact(addr("10.0.0.1:1"))]);
-    assert_eq!(seeds.resolve_all().await, [contact(addr("10.0.0.1:1"))]);
+    assert_eq!(seeds.resolve_all(SystemTime::now).await, [contact(addr("10.0.0.1:1"))]);
 }
 
 #[tokio::test]
@@ -97,17 +97,18 @@ async fn file_is_reread_and_skips_bad_lines() {
     let resolver = Resolver::new(ResolverSettings::with_nameservers(vec![server.addr()]));
     let file = std::env::temp_dir().join(format!("chisme-seeds-{}", std::process::id()));
     let seeds = Seeds::new(vec![Box::new(FileSeeds::new(file.clone(), resolver))]);
-    assert_eq!(seeds.resolve_all().await, []);
+    assert_eq!(seeds.resolve_all(SystemTime::now).await, []);
     assert!(matches!(seeds.status()[0].last, SeedOutcome::Failed(SeedError::Other(_))));
     std::fs::write(&file, "# ours\n\n10.0.0.1:1\nno seed\nmissing.test\nx.test:2\n")
         .expect("written");
-    let mut found: Vec<SocketAddr> = seeds.resolve_all().await.iter().map(|c| c.addr).collect();
+    let mut found: Vec<SocketAddr> =
+        seeds.resolve_all(SystemTime::now).await.iter().map(|c| c.addr).collect();
     found.sort_unstable();
     assert_eq!(found, [addr("10.0.0.1:1"), addr("10.0.0.2:2")]);
     std::fs::write(&file, "10.0.0.3:3\n").expect("written");
-    assert_eq!(seeds.resolve_all().await, [contact(addr("10.0.0.3:3"))]);
+    assert_eq!(seeds.resolve_all(SystemTime::now).await, [contact(addr("10.0.0.3:3"))]);
     std::fs::remove_file(&file).expect("removed");
-    assert_eq!(seeds.resolve_all().await, [contact(addr("10.0.0.3:3"))], "kept");
+    assert_eq!(seeds.resolve_all(SystemTime::now).await, [contact(addr("10.0.0.3:3"))], "kept");
 }
 
 #[tokio::test]

@@ -2,7 +2,8 @@
 
 use std::net::{SocketAddr, UdpSocket};
 
-use chisme::{ContactResult, Event, StartError};
+use chisme::status::ContactResult;
+use chisme::{Event, StartError};
 
 use super::{SOON, join, node, not_joined, port, started};
 

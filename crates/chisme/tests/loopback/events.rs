@@ -87,3 +87,22 @@ async fn late_reader_still_gets_stopped() {
     a.leave().await;
     assert!(matches!(next(&mut late).await, Event::Stopped(chisme::StopReason::Left)));
 }
+
+#[tokio::test]
+async fn member_that_joins_before_the_first_read_gets_an_up() {
+    let (a, b) = (started("a@h").await, started("b@h").await);
+    let mut events = a.events();
+    join(&b, &a).await;
+    assert!(matches!(next(&mut events).await, Event::Snapshot(s) if s.live() == 1));
+    assert!(matches!(next(&mut events).await, Event::Up(m) if m.name.as_str() == "b@h"));
+}
+
+#[tokio::test]
+async fn stream_of_a_stopped_node_says_so() {
+    let a = started("a@h").await;
+    a.stop().await;
+    let mut events = a.events();
+    assert!(matches!(next(&mut events).await, Event::Snapshot(s) if s.live() == 0));
+    assert!(matches!(next(&mut events).await, Event::Stopped(chisme::StopReason::Stopped)));
+    assert!(events.next().await.is_none());
+}

@@ -3,7 +3,11 @@
 use std::net::UdpSocket;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use chisme::{Cluster, ContactResult, Cookie, MemberState, PingError, StartError, WaitError};
+use chisme::status::ContactResult;
+use chisme::{
+    Cluster, ConnectError, Cookie, MemberState, Service, StartError, StopReason, Stopped,
+    WaitError, select,
+};
 
 use super::{SOON, cookie, impatient, join, node, not_joined, started};
 
@@ -51,7 +55,7 @@ async fn another_cookie_meets_silence() {
     let to_a = a.local_addrs()[0].to_string();
     assert_eq!(not_joined(&b, &to_a).await, ContactResult::NoAnswer);
     let counters = a.status().await.expect("it runs").node.counters;
-    assert!(counters.rejected(chisme::Rejection::UnknownKey) > 0);
+    assert!(counters.rejected(chisme::status::Rejection::UnknownKey) > 0);
     assert_eq!(counters.datagrams_sent, 0);
 }
 
@@ -60,7 +64,7 @@ async fn timeout_reports_number_of_live_members() {
     let a = started("a@h").await;
     let waited = Duration::from_millis(50);
     match a.wait_for_members(2, waited).await {
-        Err(WaitError::Timeout { wanted: 2, live: 1, waited: w }) => assert_eq!(w, waited),
+        Err(WaitError::Members { wanted: 2, live: 1, waited: w }) => assert_eq!(w, waited),
         other => panic!("{other:?}"),
     }
 }
@@ -98,12 +102,7 @@ async fn dropped_handle_closes_socket() {
     tokio::time::sleep(Duration::from_millis(50)).await;
     assert!(UdpSocket::bind(addr).is_err(), "a clone still holds it");
     drop((clone, events));
-    let closed = async {
-        while UdpSocket::bind(addr).is_err() {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    tokio::time::timeout(SOON, closed).await.expect("the node ends");
+    UdpSocket::bind(addr).expect("the drop has waited for the node");
 }
 
 /// Public report: a task that computed for long kept a whole runtime from its sockets (tokio#4941).
@@ -133,14 +132,46 @@ async fn port_is_free_when_leave_returns() {
 }
 
 #[tokio::test]
+async fn port_is_free_after_a_drop_and_after_a_stop() {
+    let addr = started("a@h").await.local_addrs()[0].to_string();
+    let mut stopped = Vec::new();
+    for _ in 0..50 {
+        drop(node("a@h", &addr).start().await.expect("the port is free"));
+        let cluster = node("a@h", &addr).start().await.expect("the port is free");
+        cluster.stop().await;
+        assert_eq!(cluster.stopped().await, StopReason::Stopped);
+        stopped.push(cluster);
+    }
+}
+
+#[tokio::test]
+async fn node_that_has_ended_owns_nothing() {
+    for ending in [StopReason::Left, StopReason::Stopped] {
+        let a = started("a@h").await;
+        a.register(Service::new("shards", 1)).await.expect("it is free").keep();
+        let mut watch = a.watch("shards");
+        assert_eq!(watch.next().await.map(|all| all.len()), Some(1));
+        match ending {
+            StopReason::Left => a.leave().await,
+            _ => a.stop().await,
+        }
+        assert!(select::owner(&a.instances("shards"), "key").is_none(), "{ending}");
+        assert!(select::owner(&a.members(), "key").is_none(), "{ending}");
+        assert!(a.snapshot().oldest().is_none() && !a.is_ready(Duration::ZERO), "{ending}");
+        assert_eq!((watch.next().await, watch.next().await), (Some(Vec::new()), None));
+        assert_eq!(a.wait_for_members(1, SOON).await, Err(WaitError::Stopped(Stopped)));
+    }
+}
+
+#[tokio::test]
 async fn ping_measures_members_only() {
     let (a, b) = (started("a@h").await, started("b@h").await);
     join(&b, &a).await;
     let before = Instant::now();
     let rtt = a.ping("b@h").await.expect("it answers");
     assert!(rtt > Duration::ZERO && rtt <= before.elapsed(), "{rtt:?}");
-    assert!(matches!(a.ping("x@h").await, Err(PingError::NoAnswer(_))));
-    assert!(matches!(a.ping("x").await, Err(PingError::Name(_))));
+    assert!(matches!(a.ping("x@h").await, Err(ConnectError::NoAnswer(_))));
+    assert!(matches!(a.ping("x").await, Err(ConnectError::Name(_))));
 }
 
 #[tokio::test]
@@ -171,8 +202,8 @@ async fn new_cookie_loses_no_member() {
     for (node, cookies) in
         [(&a, (cookie(), vec![new.clone()])), (&b, (new.clone(), vec![cookie()]))]
     {
-        node.set_cookie(cookies.0, cookies.1).await.expect("it runs");
+        node.keys().set_cookie(cookies.0, cookies.1).await.expect("it runs");
     }
-    a.set_cookie(new, vec![cookie()]).await.expect("it runs");
+    a.keys().set_cookie(new, vec![cookie()]).await.expect("it runs");
     assert!(a.ping("b@h").await.is_ok() && b.ping("a@h").await.is_ok());
 }

@@ -11,7 +11,8 @@ mod services;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use chisme::{Builder, Cluster, ConnectError, ContactResult, Cookie, Detector};
+use chisme::status::ContactResult;
+use chisme::{Builder, Cluster, ConnectError, Cookie, Detector};
 
 /// The deadline of every wait. It only ends a test that hangs.
 pub(crate) const SOON: Duration = Duration::from_secs(120);

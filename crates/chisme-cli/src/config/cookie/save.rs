@@ -5,7 +5,8 @@ use std::io::Write;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
 
-use chisme::{ClusterName, Cookie};
+use chisme::Cookie;
+use chisme_proto::ClusterName;
 use chisme_terminal::system;
 
 use super::sources::CookieSources;

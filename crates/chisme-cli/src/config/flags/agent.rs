@@ -4,9 +4,10 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use chisme::proto::VersionRange;
 use chisme::seed::Seed;
-use chisme::{ClusterName, Encryption, IpNet, NodeName, Preset};
+use chisme::{Encryption, IpNet, NodeName, Preset};
+use chisme_proto::ClusterName;
+use chisme_proto::VersionRange;
 use clap::{Arg, ArgAction, Args, ValueEnum};
 use tracing_subscriber::filter::Targets;
 

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use chisme::KeyId;
+use chisme::keys::KeyId;
 use clap::Subcommand;
 
 /// `chisme keys`

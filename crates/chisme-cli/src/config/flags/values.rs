@@ -5,9 +5,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use chisme::json::parse_duration;
-use chisme::proto::VersionRange;
 use chisme::seed::{ParseSeedError, Seed};
 use chisme::{IpNet, Record, RecordError, Service};
+use chisme_proto::VersionRange;
 use chisme_terminal::UsageError;
 
 use crate::config::dns_domain::Domain;

@@ -13,8 +13,8 @@ use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use chisme::proto::MAX_SEEDS;
 use chisme::{NodeName, Record};
+use chisme_proto::MAX_SEEDS;
 use chisme_terminal::UsageError;
 use clap::{ArgMatches, FromArgMatches};
 
@@ -30,7 +30,7 @@ use crate::process::home_dir::tilde;
 const DEFAULT_SEED: &str = "malla.local";
 
 /// The maximum number of additional accepted cookies, the same as for a key ring.
-const MAX_ACCEPTED_COOKIES: usize = chisme::proto::MAX_ACCEPTED_KEYS;
+const MAX_ACCEPTED_COOKIES: usize = chisme_proto::MAX_ACCEPTED_KEYS;
 
 /// The settings of an agent.
 pub(crate) struct Settings {

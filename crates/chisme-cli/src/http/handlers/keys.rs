@@ -5,7 +5,8 @@ use axum::body::Bytes;
 use axum::extract::{FromRequest, Path, Request, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use chisme::{Cookie, KeyError, KeyId, MemberKeys};
+use chisme::Cookie;
+use chisme::keys::{KeyError, KeyId, MemberKeys};
 use serde::Serialize;
 use zeroize::Zeroize;
 
@@ -46,7 +47,7 @@ fn key_rows(members: Vec<MemberKeys>) -> Vec<MemberKeysRow> {
     responses((status = 200, description = "The keys of all members", body = Vec<MemberKeysRow>), Forbidden, Unavailable),
 ))]
 pub(crate) async fn keys(State(shared): State<HandlerState>) -> Response {
-    keys_answer(shared.agent.cluster.keys_of_members().await.map(key_rows))
+    keys_answer(shared.agent.cluster.keys().list().await.map(key_rows))
 }
 
 /// Make all members accept the key of a cookie.
@@ -73,7 +74,7 @@ pub(crate) async fn add_key(State(shared): State<HandlerState>, Secret(new): Sec
             Cookie::random()
         }
     };
-    let added = shared.agent.cluster.add_key(cookie).await;
+    let added = shared.agent.cluster.keys().add(cookie).await;
     keys_answer(
         added.map(|(key, members)| AddedKey { key: key.to_string(), members: key_rows(members) }),
     )
@@ -100,9 +101,9 @@ pub(crate) async fn use_key(
     };
     let cluster = &shared.agent.cluster;
     let members = match step {
-        KeyStep::Accept => cluster.share_key(key).await,
-        KeyStep::Seal => cluster.use_key(key).await,
-        KeyStep::Only => cluster.use_only_key(key).await,
+        KeyStep::Accept => cluster.keys().share(key).await,
+        KeyStep::Seal => cluster.keys().use_key(key).await,
+        KeyStep::Only => cluster.keys().use_only(key).await,
     };
     keys_answer(members.map(key_rows))
 }
@@ -121,7 +122,7 @@ pub(crate) async fn revoke_key(
     Path(key): Path<String>,
 ) -> Response {
     match key.parse::<KeyId>() {
-        Ok(key) => keys_answer(shared.agent.cluster.revoke_key(key).await.map(key_rows)),
+        Ok(key) => keys_answer(shared.agent.cluster.keys().revoke(key).await.map(key_rows)),
         Err(error) => invalid(error),
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use axum::Json;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
-use chisme::RecordEdit;
+use chisme_proto::RecordEdit;
 
 use crate::api::services::TagChanges;
 use crate::http::errors::changed;

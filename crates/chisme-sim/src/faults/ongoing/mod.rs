@@ -21,7 +21,7 @@ pub(super) struct Ongoing {
     pub(super) count: usize,
     zones: usize,
     /// The members of each group.
-    groups: Vec<Vec<usize>>,
+    pub(super) groups: Vec<Vec<usize>>,
     /// The affected machines, and those at the other end of their links.
     pub(super) nodes: Vec<usize>,
     others: Vec<usize>,
@@ -61,9 +61,10 @@ impl Ongoing {
     ) -> Self {
         let groups = Group::resolve_all(&timed.fault.groups(), count, zones, rng);
         let (nodes, others) = match (&timed.fault, &groups[..]) {
-            (Fault::Link { .. } | Fault::Cut(Cut::OneWay { .. }), [from, to]) => {
-                (from.clone(), to.clone())
-            }
+            (
+                Fault::Link { .. } | Fault::Cut(Cut::OneWay { .. } | Cut::Between(..)),
+                [from, to],
+            ) => (from.clone(), to.clone()),
             (Fault::Cut(Cut::Majorities), _) => ((0..count).collect(), Vec::new()),
             _ => {
                 let nodes = groups.concat();
@@ -109,6 +110,7 @@ impl Ongoing {
             Fault::Cut(cut) => self.cut(&cut, world),
             Fault::FlipFlop { period, ingress, .. } => self.flip_flop(period, ingress, world),
             Fault::Crash(_) => self.apply_to_each(world, World::crash),
+            Fault::Kill(_) => self.apply_to_each(world, World::kill),
             Fault::Restart { .. } => {
                 for &node in &self.nodes {
                     world.crash(node);
@@ -171,7 +173,7 @@ impl Ongoing {
             self.count_effects(world);
             self.reset_setting(world);
             match &self.timed.fault {
-                Fault::Crash(_) => {
+                Fault::Crash(_) | Fault::Kill(_) => {
                     for &(node, _) in &self.processes {
                         world.start_if_gone(node);
                     }
@@ -441,7 +443,9 @@ impl Ongoing {
         let others = self.others.clone();
         let scope = match cut {
             Cut::Off(_) => Scope::Across(NodeSet::of(&nodes)),
-            Cut::OneWay { .. } => Scope::Between(NodeSet::of(&nodes), NodeSet::of(&others)),
+            Cut::OneWay { .. } | Cut::Between(..) => {
+                Scope::Between(NodeSet::of(&nodes), NodeSet::of(&others))
+            }
             Cut::Islands(_) => self.parts(&self.groups, &[]),
             Cut::Bridge(_) => {
                 // `others` does not contain the bridge. It is split into two halves.
@@ -457,6 +461,12 @@ impl Ongoing {
                 self.separate(&others, &nodes, world);
             }
             Cut::OneWay { .. } => self.separate(&nodes, &others, world),
+            Cut::Between(..) => {
+                self.separate(&nodes, &others, world);
+                self.separate(&others, &nodes, world);
+                let back = Scope::Between(NodeSet::of(&others), NodeSet::of(&nodes));
+                self.rules.push(world.rule(back, Link::cut(), None));
+            }
             // Without a smaller side, each machine is separated from those that it does not reach.
             Cut::Islands(_) | Cut::Bridge(_) | Cut::Majorities => {
                 for node in 0..count {

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use chisme_proto::{Event, Instant, Received};
-use chisme_sim::{Cluster, describe, describe_cause, dissect, millis, secs};
+use chisme_sim::{Simulation, describe, describe_cause, dissect, millis, secs};
 
 const REPORTS: &str = " reports: ";
 
@@ -21,7 +21,7 @@ const REPORTS: &str = " reports: ";
 const BACKGROUND: [&str; 3] = ["sync", "gossip", "updates"];
 
 struct Conversation {
-    cluster: Cluster,
+    cluster: Simulation,
     started: BTreeSet<String>,
     /// The number of recorded datagrams that were shown or skipped.
     shown: usize,
@@ -29,11 +29,11 @@ struct Conversation {
 
 impl Conversation {
     fn new() -> Self {
-        let mut cluster = Cluster::new(1);
+        let mut cluster = Simulation::new(1);
         cluster.network().latency_min = millis(5);
         cluster.network().latency_max = millis(5);
         cluster.record_datagrams();
-        cluster.seed_with(&["a"]);
+        cluster.set_seed_nodes(&["a"]);
         Self { cluster, started: BTreeSet::new(), shown: 0 }
     }
 

@@ -1,11 +1,11 @@
 //! Readers get `Missed` whenever their node cannot show that it has every message, and not otherwise.
 
-use chisme_sim::{Cluster, few_seeds, millis, secs};
+use chisme_sim::{Simulation, few_seeds, millis, secs};
 
 use super::fixtures::{read_since, settled, stream, texts};
 
 /// Lets a node leave, and starts its next process.
-fn restart_gracefully(cluster: &mut Cluster, label: &str) {
+fn restart_gracefully(cluster: &mut Simulation, label: &str) {
     cluster.leave(label);
     cluster.expect_within(secs(2), "it has left", |cluster| !cluster.is_running(label));
     cluster.run_for(millis(200));
@@ -210,7 +210,7 @@ fn order_holds_across_a_new_session_of_the_sender() {
 fn job_behind_a_short_partition_is_not_lost() {
     for (suspicion_timeout, partition) in [(millis(2_250), secs(4)), (secs(15), secs(9))] {
         for seed in few_seeds(3, 12) {
-            let builder = Cluster::builder().nodes(5).seeds(&["n0", "n1"]).seed(seed);
+            let builder = Simulation::builder().nodes(5).seed_nodes(&["n0", "n1"]).rng_seed(seed);
             let mut cluster = builder
                 .configure(move |_, setup| {
                     setup.config.detector.suspicion_timeout = suspicion_timeout

@@ -1,31 +1,35 @@
 //! `publish` follows the state of the node: joining, first, joined or cut off.
 
 use chisme_proto::{NodeState, PublishError, RequestId};
-use chisme_sim::{Cluster, few_seeds, millis, secs};
+use chisme_sim::{Simulation, few_seeds, millis, secs};
 
 use super::fixtures::{settled, texts};
 
-fn answer(cluster: &Cluster, label: &str, request: RequestId) -> Option<Result<(), PublishError>> {
+fn answer(
+    cluster: &Simulation,
+    label: &str,
+    request: RequestId,
+) -> Option<Result<(), PublishError>> {
     let mut answers = cluster.log(label).published.iter();
     answers.find(|(answered, _)| *answered == request).map(|(_, result)| *result)
 }
 
 /// Publishes a message, and waits for the answer.
-fn publish(cluster: &mut Cluster, label: &str) -> Result<(), PublishError> {
+fn publish(cluster: &mut Simulation, label: &str) -> Result<(), PublishError> {
     let request = cluster.publish(label, "cache", "text");
     cluster
         .expect_within(secs(6), "an answer", |cluster| answer(cluster, label, request).is_some());
     answer(cluster, label, request).expect("it is there")
 }
 
-fn state(cluster: &Cluster, label: &str) -> NodeState {
+fn state(cluster: &Simulation, label: &str) -> NodeState {
     cluster.health_of(label).state
 }
 
 #[test]
 fn first_node_delivers_to_its_own_readers() {
     for seeds in [vec![], vec!["n0".to_owned()]] {
-        let mut cluster = Cluster::new(1);
+        let mut cluster = Simulation::new(1);
         cluster.setup("n0").seeds = Some(seeds);
         cluster.start("n0");
         assert_eq!(publish(&mut cluster, "n0"), Ok(()));
@@ -36,7 +40,7 @@ fn first_node_delivers_to_its_own_readers() {
 
 #[test]
 fn node_whose_seed_is_silent_stays_joining() {
-    let mut cluster = Cluster::new(1);
+    let mut cluster = Simulation::new(1);
     cluster.setup("n0");
     cluster.start("n1");
     cluster.run_for(secs(600));

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chisme_proto::{Event, Record, RecordEdit, RecordError, Service, ServiceStatus};
-use chisme_sim::{Cluster, few_seeds, millis, secs, seeds};
+use chisme_sim::{Simulation, few_seeds, millis, secs, seeds};
 
 fn tags(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
     pairs.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect()
@@ -21,20 +21,20 @@ fn large(n: usize) -> RecordEdit {
 }
 
 /// Waits until all running nodes know the current record of `of`. Returns the delay of each node.
-fn known_after(cluster: &mut Cluster, of: &str, limit: Duration) -> Vec<Duration> {
+fn known_after(cluster: &mut Simulation, of: &str, limit: Duration) -> Vec<Duration> {
     let since = cluster.now();
     let wanted = cluster.known_of(of, of);
     let mut waiting = cluster.running();
     let mut times = Vec::new();
     while !waiting.is_empty() {
-        let knows = |cluster: &Cluster, label: &String| cluster.known_of(label, of) == wanted;
+        let knows = |cluster: &Simulation, label: &String| cluster.known_of(label, of) == wanted;
         let before = waiting.len();
         waiting.retain(|label| !knows(cluster, label));
         times.resize(times.len() + before - waiting.len(), cluster.now() - since);
         assert!(
             cluster.now() - since <= limit,
             "seed {}: {waiting:?} do not know the record of {of} after {limit:?}",
-            cluster.seed()
+            cluster.rng_seed()
         );
         cluster.run_for(millis(5));
     }
@@ -49,7 +49,7 @@ fn percentile(times: &mut [Duration], percent: usize) -> Duration {
 #[test]
 fn tag_change_reaches_all_nodes() {
     for seed in seeds(5) {
-        let mut cluster = Cluster::builder().nodes(5).seed(seed).formed();
+        let mut cluster = Simulation::builder().nodes(5).rng_seed(seed).formed();
         cluster.edit_record("n0", merge("zone", "eu-1"));
         known_after(&mut cluster, "n0", secs(2));
         for label in cluster.running() {
@@ -60,7 +60,7 @@ fn tag_change_reaches_all_nodes() {
 
 /// Returns the 99th percentile of the delay of tag changes in a cluster of 128 nodes.
 fn tag_p99(seed: u64, loss: f64) -> Duration {
-    let mut cluster = Cluster::builder().nodes(128).seed(seed).formed();
+    let mut cluster = Simulation::builder().nodes(128).rng_seed(seed).formed();
     cluster.loss(loss);
     let mut times = Vec::new();
     for n in 0..8 {
@@ -93,7 +93,7 @@ fn tag_change_reaches_128_nodes_despite_loss() {
 #[test]
 fn large_record_reaches_128_nodes_despite_loss() {
     for (seed, loss) in few_seeds(1, 2).flat_map(|seed| [(seed, 0.0), (seed, 0.1)]) {
-        let mut cluster = Cluster::builder().nodes(128).seed(seed).formed();
+        let mut cluster = Simulation::builder().nodes(128).rng_seed(seed).formed();
         cluster.loss(loss);
         cluster.edit_record("n5", large(0));
         let mut times = known_after(&mut cluster, "n5", secs(5));
@@ -109,7 +109,7 @@ fn large_record_reaches_128_nodes_despite_loss() {
 #[test]
 fn sync_repairs_a_missed_record_change() {
     for seed in seeds(3) {
-        let mut cluster = Cluster::builder().nodes(8).seed(seed).formed();
+        let mut cluster = Simulation::builder().nodes(8).rng_seed(seed).formed();
         cluster.edit_record("n0", merge("zone", "eu-1"));
         known_after(&mut cluster, "n0", secs(2));
         cluster.run_for(secs(20));
@@ -129,7 +129,7 @@ fn sync_repairs_a_missed_record_change() {
 #[test]
 fn record_is_removed_and_restored_with_member() {
     for seed in seeds(3) {
-        let mut cluster = Cluster::builder().nodes(5).seed(seed).formed();
+        let mut cluster = Simulation::builder().nodes(5).rng_seed(seed).formed();
         cluster.edit_record("n2", RecordEdit::Register(Service::new("billing", 80)));
         known_after(&mut cluster, "n2", secs(2));
         let since = cluster.now();
@@ -157,7 +157,7 @@ fn record_is_removed_and_restored_with_member() {
 #[test]
 fn restart_replaces_the_previous_record() {
     for seed in seeds(3) {
-        let mut cluster = Cluster::builder().nodes(5).seed(seed).formed();
+        let mut cluster = Simulation::builder().nodes(5).rng_seed(seed).formed();
         for n in 0..5 {
             cluster.edit_record("n2", merge("run", &n.to_string()));
             cluster.run_for(secs(1));
@@ -182,7 +182,7 @@ fn restart_replaces_the_previous_record() {
 #[test]
 fn concurrent_starts_exchange_all_records() {
     for seed in seeds(2) {
-        let mut cluster = Cluster::new(seed);
+        let mut cluster = Simulation::new(seed);
         for n in 0..64 {
             let label = format!("n{n}");
             cluster.setup(&label).config.record =
@@ -213,7 +213,7 @@ fn concurrent_starts_exchange_all_records() {
 #[test]
 fn raised_session_keeps_its_record() {
     for seed in seeds(5) {
-        let mut cluster = Cluster::builder().nodes(5).seed(seed).formed();
+        let mut cluster = Simulation::builder().nodes(5).rng_seed(seed).formed();
         cluster.edit_record("n2", merge("run", "1"));
         known_after(&mut cluster, "n2", secs(2));
         let old = cluster.session("n2");
@@ -229,7 +229,7 @@ fn raised_session_keeps_its_record() {
 
 #[test]
 fn longest_name_leaves_room_for_fragments() {
-    let mut cluster = Cluster::new(1);
+    let mut cluster = Simulation::new(1);
     for n in 0..3 {
         let name = format!("n{n}@{}", "h".repeat(252));
         cluster.setup(&format!("n{n}")).name = name.parse().expect("255 bytes");
@@ -246,7 +246,7 @@ fn longest_name_leaves_room_for_fragments() {
 #[test]
 fn merge_exchanges_records_changed_during_partition() {
     for seed in seeds(3) {
-        let mut cluster = Cluster::builder().nodes(10).seed(seed).formed();
+        let mut cluster = Simulation::builder().nodes(10).rng_seed(seed).formed();
         for label in cluster.running() {
             cluster.edit_record(&label, merge("side", "none"));
         }
@@ -272,7 +272,7 @@ fn merge_exchanges_records_changed_during_partition() {
 
 #[test]
 fn rapid_changes_cause_few_broadcasts() {
-    let mut cluster = Cluster::builder().nodes(5).seed(1).formed();
+    let mut cluster = Simulation::builder().nodes(5).rng_seed(1).formed();
     for n in 0..500 {
         cluster.edit_record("n0", merge("n", &n.to_string()));
         cluster.run_for(millis(2));
@@ -295,7 +295,7 @@ fn rapid_changes_cause_few_broadcasts() {
 
 #[test]
 fn invalid_record_edit_is_not_published() {
-    let mut cluster = Cluster::builder().nodes(3).seed(1).formed();
+    let mut cluster = Simulation::builder().nodes(3).rng_seed(1).formed();
     let value = |_| "x".repeat(4_000);
     let tags = (0..5).map(|n| (n.to_string(), value(n))).collect();
     let request = cluster.edit_record("n0", RecordEdit::SetTags(tags));
@@ -315,13 +315,13 @@ fn invalid_record_edit_is_not_published() {
 
 #[test]
 fn idle_records_cause_no_traffic() {
-    let sent = |cluster: &Cluster| -> u64 {
+    let sent = |cluster: &Simulation| -> u64 {
         let of = |label| cluster.counters(label).bytes_sent;
         cluster.running().iter().map(|label| of(label)).sum()
     };
     let mut rate = [0; 2];
     for (n, rate) in rate.iter_mut().enumerate() {
-        let mut cluster = Cluster::builder().nodes(32).seed(3).formed();
+        let mut cluster = Simulation::builder().nodes(32).rng_seed(3).formed();
         if n == 1 {
             for label in cluster.running() {
                 cluster.edit_record(&label, merge("zone", "eu-1"));

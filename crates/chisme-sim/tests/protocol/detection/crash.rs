@@ -1,10 +1,10 @@
 //! Each node reports a crashed member as Down once, and reports no other member as Down.
 
 use chisme_proto::MemberState;
-use chisme_sim::{Cluster, few_seeds, millis, secs};
+use chisme_sim::{Simulation, few_seeds, millis, secs};
 
-fn formed(nodes: usize, seed: u64) -> Cluster {
-    let mut cluster = Cluster::of(nodes, seed);
+fn formed(nodes: usize, seed: u64) -> Simulation {
+    let mut cluster = Simulation::of(nodes, seed);
     cluster.expect_complete_within(secs(5));
     cluster.run_for(secs(15) + millis(seed * 137 % 1_000));
     cluster
@@ -17,7 +17,7 @@ fn crash_is_detected_within_twelve_seconds() {
         let victim = format!("n{}", seed % 32);
         let since = cluster.now();
         cluster.crash(&victim);
-        cluster.expect_within(secs(12), "all nodes report the crash", Cluster::is_complete);
+        cluster.expect_within(secs(12), "all nodes report the crash", Simulation::is_complete);
         cluster.run_for(secs(60));
         assert_eq!(cluster.count(&format!("down {victim}"), since), 31);
         assert_eq!(cluster.count_kind("down", since), 31, "no other member is reported down");

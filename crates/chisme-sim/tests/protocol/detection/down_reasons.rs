@@ -3,18 +3,18 @@
 use std::collections::BTreeMap;
 
 use chisme_proto::{Event, MemberState};
-use chisme_sim::{Cluster, DownCause, DownReason, few_seeds, millis, secs};
+use chisme_sim::{DownCause, DownReason, Simulation, few_seeds, millis, secs};
 
 const NODES: usize = 16;
 const VICTIM: &str = "n5";
 
-fn formed(seed: u64) -> Cluster {
-    settled(Cluster::of(NODES, seed))
+fn formed(seed: u64) -> Simulation {
+    settled(Simulation::of(NODES, seed))
 }
 
 /// Returns a cluster whose hosts refuse datagrams and connections to ended processes.
-fn formed_with_live_hosts(seed: u64) -> Cluster {
-    let mut cluster = Cluster::new(seed);
+fn formed_with_live_hosts(seed: u64) -> Simulation {
+    let mut cluster = Simulation::new(seed);
     cluster.network().port_unreachable = true;
     for n in 0..NODES {
         cluster.start(&format!("n{n}"));
@@ -22,18 +22,18 @@ fn formed_with_live_hosts(seed: u64) -> Cluster {
     settled(cluster)
 }
 
-fn settled(mut cluster: Cluster) -> Cluster {
+fn settled(mut cluster: Simulation) -> Simulation {
     cluster.expect_complete_within(secs(5));
-    cluster.run_for(secs(15) + millis(cluster.seed() * 137 % 1_000));
+    cluster.run_for(secs(15) + millis(cluster.rng_seed() * 137 % 1_000));
     cluster
 }
 
-fn observers(cluster: &Cluster) -> Vec<String> {
+fn observers(cluster: &Simulation) -> Vec<String> {
     cluster.running().into_iter().filter(|label| label != VICTIM).collect()
 }
 
 /// Runs until each other node has reported the victim down. Returns the cause in the event of each node.
-fn reported_causes(cluster: &mut Cluster) -> BTreeMap<String, DownCause> {
+fn reported_causes(cluster: &mut Simulation) -> BTreeMap<String, DownCause> {
     let since = cluster.now();
     cluster.expect_within(secs(30), "all report the Down", |cluster| {
         cluster.count(&format!("down {VICTIM}"), since) >= NODES - 1
@@ -66,7 +66,7 @@ fn assert_explained(causes: &BTreeMap<String, DownCause>, reason: DownReason) {
 }
 
 #[track_caller]
-fn assert_no_cause(cluster: &Cluster, state: MemberState) {
+fn assert_no_cause(cluster: &Simulation, state: MemberState) {
     for label in observers(cluster) {
         let member = cluster.member(&label, VICTIM).expect("a member");
         assert_eq!((member.state, member.down_cause), (state, None), "{label}");

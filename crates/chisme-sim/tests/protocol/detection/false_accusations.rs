@@ -6,17 +6,17 @@ use std::time::Duration;
 use chisme_proto::Instant;
 use chisme_sim::outcome::Verdict;
 use chisme_sim::scenario::Scenario;
-use chisme_sim::{Cluster, few_seeds, run, secs};
+use chisme_sim::{Simulation, few_seeds, run, secs};
 
-fn formed(nodes: usize, seed: u64) -> Cluster {
-    let mut cluster = Cluster::of(nodes, seed);
+fn formed(nodes: usize, seed: u64) -> Simulation {
+    let mut cluster = Simulation::of(nodes, seed);
     cluster.expect_complete_within(secs(5));
     cluster.run_for(secs(5));
     cluster
 }
 
 /// Checks the nodes outside `bad`: none declared another one down.
-fn assert_unharmed(cluster: &Cluster, bad: &[&str]) {
+fn assert_unharmed(cluster: &Simulation, bad: &[&str]) {
     let start = Instant::default();
     for label in cluster.running().iter().filter(|label| !bad.contains(&label.as_str())) {
         let harmed = |change: &&String| {
@@ -29,7 +29,7 @@ fn assert_unharmed(cluster: &Cluster, bad: &[&str]) {
 }
 
 /// Stalls the `bad` nodes for each of `times`, with ten seconds of normal operation after each stall.
-fn stall(cluster: &mut Cluster, bad: &[&str], times: &[Duration]) {
+fn stall(cluster: &mut Simulation, bad: &[&str], times: &[Duration]) {
     for &time in times {
         bad.iter().for_each(|label| cluster.stall(label));
         cluster.run_for(time);

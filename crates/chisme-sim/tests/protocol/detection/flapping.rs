@@ -1,12 +1,12 @@
 //! A member behind a slow link settles, up or down.
 
-use chisme_sim::{Cluster, few_seeds, secs};
+use chisme_sim::{Simulation, few_seeds, secs};
 
 #[test]
 fn member_behind_a_slow_link_is_down_at_most_once() {
     for latency in ["1200ms", "1600ms", "3s", "10s"] {
         for seed in few_seeds(1, 3) {
-            let mut cluster = Cluster::of(6, seed);
+            let mut cluster = Simulation::of(6, seed);
             cluster.expect_complete_within(secs(5));
             let since = cluster.now();
             let link = format!(

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use chisme_proto::MemberState;
-use chisme_sim::{Cluster, few_seeds, millis, secs};
+use chisme_sim::{Simulation, few_seeds, millis, secs};
 
-fn formed(nodes: usize, seed: u64) -> Cluster {
-    let mut cluster = Cluster::of(nodes, seed);
+fn formed(nodes: usize, seed: u64) -> Simulation {
+    let mut cluster = Simulation::of(nodes, seed);
     cluster.expect_complete_within(secs(5));
     cluster.run_for(secs(10));
     cluster
@@ -88,9 +88,9 @@ fn one_broken_link_does_not_cut_a_freeze_short_for_others() {
 #[test]
 fn pause_while_a_partition_heals_causes_no_down() {
     for seed in few_seeds(4, 20) {
-        let mut cluster = Cluster::builder()
+        let mut cluster = Simulation::builder()
             .nodes(12)
-            .seed(seed)
+            .rng_seed(seed)
             .configure(|_, setup| setup.config.detector.busy_timeout = Duration::ZERO)
             .formed();
         let since = cluster.now();
@@ -126,7 +126,7 @@ fn frozen_process_that_is_killed_is_down_at_once() {
 // A firewall drops the questions to the kernel.
 #[test]
 fn process_whose_kernel_is_silent_has_three_seconds() {
-    let mut cluster = Cluster::new(1);
+    let mut cluster = Simulation::new(1);
     for n in 0..16 {
         let label = format!("n{n}");
         cluster.setup(&label).config.detector.busy_timeout = Duration::ZERO;

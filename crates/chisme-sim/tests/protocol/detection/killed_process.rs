@@ -1,11 +1,11 @@
 //! Processes that end while their hosts live on, and TCP connections that end for other reasons.
 
 use chisme_proto::{Command, Instant};
-use chisme_sim::{Cluster, few_seeds, millis, secs, seeds};
+use chisme_sim::{Simulation, few_seeds, millis, secs, seeds};
 
 /// Returns a cluster whose hosts refuse datagrams and connections to ended processes.
-fn formed(nodes: usize, seed: u64) -> Cluster {
-    let mut cluster = Cluster::new(seed);
+fn formed(nodes: usize, seed: u64) -> Simulation {
+    let mut cluster = Simulation::new(seed);
     cluster.network().port_unreachable = true;
     for n in 0..nodes {
         cluster.start(&format!("n{n}"));
@@ -16,7 +16,7 @@ fn formed(nodes: usize, seed: u64) -> Cluster {
 }
 
 #[track_caller]
-fn assert_no_suspicion(cluster: &Cluster, since: Instant) {
+fn assert_no_suspicion(cluster: &Simulation, since: Instant) {
     assert_eq!((cluster.count_kind("suspect", since), cluster.count_kind("down", since)), (0, 0));
 }
 
@@ -76,7 +76,7 @@ fn faults_of_tcp_cause_no_suspicion() {
             cluster.run_for(secs(60));
             assert_no_suspicion(&cluster, since);
             cluster.crash("n7");
-            let known = |cluster: &Cluster| cluster.count("down n7", since) == 31;
+            let known = |cluster: &Simulation| cluster.count("down n7", since) == 31;
             assert!(cluster.run_until(secs(20), known), "{tcp}: everything works as without TCP");
         }
     }

@@ -3,17 +3,17 @@
 
 use std::time::Duration;
 
-use chisme_sim::{Cluster, few_seeds, secs};
+use chisme_sim::{Simulation, few_seeds, secs};
 
 /// Returns the time from the first suspicion of a crash until all survivors know of it, if the node that
 /// suspects it first crashes half a second later.
 fn detection(seed: u64) -> Duration {
-    let mut cluster = Cluster::of(16, seed);
+    let mut cluster = Simulation::of(16, seed);
     cluster.expect_complete_within(secs(10));
     cluster.run_for(secs(5));
     let since = cluster.now();
     cluster.crash("n1");
-    let accuser = |c: &Cluster| {
+    let accuser = |c: &Simulation| {
         let mut running = c.running().into_iter();
         running.find(|label| c.when(label, "suspect n1", since).is_some())
     };
@@ -22,7 +22,7 @@ fn detection(seed: u64) -> Duration {
     let accuser = accuser(&cluster).expect("just seen");
     cluster.run_for(Duration::from_millis(500));
     cluster.crash(&accuser);
-    let known = |c: &Cluster| {
+    let known = |c: &Simulation| {
         c.running().into_iter().all(|label| c.when(&label, "down n1", since).is_some())
     };
     assert!(cluster.run_until(secs(60), known), "all nodes report the crash");

@@ -1,9 +1,9 @@
 //! Nodes join through seeds, and all views become complete.
 
-use chisme_sim::{Cluster, few_seeds, millis, secs, seeds};
+use chisme_sim::{Simulation, few_seeds, millis, secs, seeds};
 
 /// Checks that each node reported each other node as up once, and reported nothing else.
-fn assert_only_ups(cluster: &Cluster, nodes: usize) {
+fn assert_only_ups(cluster: &Simulation, nodes: usize) {
     let start = chisme_proto::Instant::default();
     let ups = cluster.count_kind("up", start);
     assert_eq!(ups, nodes * (nodes - 1), "each of {nodes} nodes reports each other one up, once");
@@ -14,7 +14,7 @@ fn assert_only_ups(cluster: &Cluster, nodes: usize) {
 fn few_nodes_join_through_one_seed() {
     for seed in few_seeds(8, 40) {
         for nodes in [2, 3, 7] {
-            let mut cluster = Cluster::of(nodes, seed);
+            let mut cluster = Simulation::of(nodes, seed);
             cluster.expect_complete_within(secs(5));
             cluster.run_for(secs(10));
             cluster.assert_complete();
@@ -26,7 +26,7 @@ fn few_nodes_join_through_one_seed() {
 #[test]
 fn cluster_of_32_forms_within_five_seconds() {
     for seed in few_seeds(4, 20) {
-        let mut cluster = Cluster::of(32, seed);
+        let mut cluster = Simulation::of(32, seed);
         cluster.expect_complete_within(secs(5));
         cluster.run_for(secs(20));
         cluster.assert_complete();
@@ -37,7 +37,7 @@ fn cluster_of_32_forms_within_five_seconds() {
 #[test]
 fn cluster_of_100_forms() {
     for seed in seeds(3) {
-        let mut cluster = Cluster::of(100, seed);
+        let mut cluster = Simulation::of(100, seed);
         cluster.expect_complete_within(secs(120));
         assert_only_ups(&cluster, 100);
     }
@@ -46,12 +46,12 @@ fn cluster_of_100_forms() {
 #[test]
 fn lone_node_tries_every_seed_in_turn() {
     for seed in few_seeds(2, 10) {
-        let mut cluster = Cluster::new(seed);
+        let mut cluster = Simulation::new(seed);
         let dead: Vec<String> = (0..39).map(|n| format!("dead{n}")).collect();
         dead.iter().for_each(|label| _ = cluster.setup(label));
         cluster.start("live");
         let all = dead.iter().map(String::as_str).chain(["live"]);
-        cluster.seed_with(&all.collect::<Vec<_>>());
+        cluster.set_seed_nodes(&all.collect::<Vec<_>>());
         cluster.start("new");
         // Each lookup dials the first four seeds and four of the other 36, so that the ninth reaches the last
         // seed.
@@ -62,7 +62,7 @@ fn lone_node_tries_every_seed_in_turn() {
 #[test]
 fn nodes_join_when_their_seed_starts_later() {
     for seed in few_seeds(4, 20) {
-        let mut cluster = Cluster::new(seed);
+        let mut cluster = Simulation::new(seed);
         cluster.setup("n0");
         for label in ["n1", "n2", "n3", "n4"] {
             cluster.start(label);
@@ -77,7 +77,7 @@ fn nodes_join_when_their_seed_starts_later() {
 #[test]
 fn node_joins_after_its_seeds_are_corrected() {
     for seed in few_seeds(4, 20) {
-        let mut cluster = Cluster::of(4, seed);
+        let mut cluster = Simulation::of(4, seed);
         cluster.expect_complete_within(secs(5));
         cluster.setup("late").seeds = Some(vec!["not-there".to_owned()]);
         cluster.start("late");
@@ -91,8 +91,8 @@ fn node_joins_after_its_seeds_are_corrected() {
 #[test]
 fn nodes_started_in_turn_know_each_other() {
     for seed in few_seeds(2, 10) {
-        let mut cluster = Cluster::new(seed);
-        cluster.seed_with(&["n0", "n1", "n2"]);
+        let mut cluster = Simulation::new(seed);
+        cluster.set_seed_nodes(&["n0", "n1", "n2"]);
         for i in 0..24 {
             cluster.start(&format!("n{i}"));
             cluster.run_for(millis(500));
@@ -105,9 +105,9 @@ fn nodes_started_in_turn_know_each_other() {
 #[test]
 fn own_and_dead_seed_addresses_are_harmless() {
     for seed in few_seeds(4, 20) {
-        let mut cluster = Cluster::new(seed);
+        let mut cluster = Simulation::new(seed);
         cluster.setup("dead");
-        cluster.seed_with(&["dead", "n0", "n1", "n2", "n3"]);
+        cluster.set_seed_nodes(&["dead", "n0", "n1", "n2", "n3"]);
         (0..4).for_each(|i| cluster.start(&format!("n{i}")));
         cluster.expect_complete_within(secs(5));
         assert_only_ups(&cluster, 4);
@@ -117,7 +117,7 @@ fn own_and_dead_seed_addresses_are_harmless() {
 #[test]
 fn ipv6_cluster_forms() {
     for seed in few_seeds(2, 10) {
-        let mut cluster = Cluster::new(seed);
+        let mut cluster = Simulation::new(seed);
         for i in 0..5 {
             let label = format!("n{i}");
             cluster.move_to(&label, &format!("[fd00::{}]:4747", i + 1));
@@ -130,7 +130,7 @@ fn ipv6_cluster_forms() {
 #[test]
 fn dual_stack_member_has_both_addresses() {
     for seed in few_seeds(2, 10) {
-        let mut cluster = Cluster::new(seed);
+        let mut cluster = Simulation::new(seed);
         for i in 0..6 {
             let label = format!("n{i}");
             let v6 = format!("[fd00::{}]:4747", i + 1).parse().expect("an address");
@@ -146,7 +146,7 @@ fn dual_stack_member_has_both_addresses() {
 #[test]
 fn cluster_forms_at_twenty_percent_loss() {
     for seed in few_seeds(4, 20) {
-        let mut cluster = Cluster::new(seed);
+        let mut cluster = Simulation::new(seed);
         cluster.loss(0.2);
         cluster.network().duplicate = 0.05;
         (0..10).for_each(|i| cluster.start(&format!("n{i}")));
@@ -156,7 +156,7 @@ fn cluster_forms_at_twenty_percent_loss() {
 
 #[test]
 fn acquainted_cluster_is_quiet_from_the_start() {
-    let mut cluster = Cluster::builder().nodes(12).seed(3).acquainted();
+    let mut cluster = Simulation::builder().nodes(12).rng_seed(3).acquainted();
     assert_eq!(cluster.elapsed(), secs(0));
     cluster.assert_complete();
     assert!(cluster.log("n5").events.is_empty());
@@ -178,8 +178,8 @@ fn acquainted_cluster_is_quiet_from_the_start() {
 
 #[test]
 fn nodes_started_together_spread_their_probes() {
-    let mut cluster = Cluster::builder().nodes(40).seed(5).acquainted();
-    let probes = |cluster: &Cluster| -> u64 {
+    let mut cluster = Simulation::builder().nodes(40).rng_seed(5).acquainted();
+    let probes = |cluster: &Simulation| -> u64 {
         (0..40).map(|n| cluster.counters(&format!("n{n}")).probes_sent).sum()
     };
     // foca waits for one probe period before its first probe.

@@ -3,17 +3,17 @@
 use std::time::Duration;
 
 use chisme_proto::{Contact, ContactResult, MAX_CONTACTS};
-use chisme_sim::{Cluster, few_seeds, millis, secs};
+use chisme_sim::{Simulation, few_seeds, millis, secs};
 
 /// Starts nodes without seeds, so that they do not join by themselves.
-fn unseeded(nodes: usize, seed: u64) -> Cluster {
-    let mut cluster = Cluster::new(seed);
-    cluster.seed_with(&[]);
+fn unseeded(nodes: usize, seed: u64) -> Simulation {
+    let mut cluster = Simulation::new(seed);
+    cluster.set_seed_nodes(&[]);
     (0..nodes).for_each(|i| cluster.start(&format!("n{i}")));
     cluster
 }
 
-fn connect(cluster: &mut Cluster, from: &str, to: &[&str]) -> Vec<ContactResult> {
+fn connect(cluster: &mut Simulation, from: &str, to: &[&str]) -> Vec<ContactResult> {
     let request = cluster.connect(from, to);
     cluster.expect_within(secs(10), "an answer", |c| c.report(from, request).is_some());
     let report = cluster.report(from, request).expect("it has come");
@@ -101,7 +101,7 @@ fn excess_contacts_are_answered_without_dialing() {
 #[test]
 fn ping_reports_round_trip_time() {
     for seed in few_seeds(2, 10) {
-        let mut cluster = Cluster::of(3, seed);
+        let mut cluster = Simulation::of(3, seed);
         cluster.expect_complete_within(secs(5));
         cluster.network().latency_min = millis(10);
         cluster.network().latency_max = millis(10);
@@ -114,7 +114,7 @@ fn ping_reports_round_trip_time() {
 
 #[test]
 fn ping_to_crashed_or_unknown_returns_none() {
-    let mut cluster = Cluster::of(3, 1);
+    let mut cluster = Simulation::of(3, 1);
     cluster.expect_complete_within(secs(5));
     cluster.crash("n2");
     cluster.setup("never");

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use chisme_proto::Counters;
-use chisme_sim::{Cluster, millis, secs, seeds};
+use chisme_sim::{Simulation, millis, secs, seeds};
 
 /// Length of the IPv4 and UDP headers, in bytes.
 const HEADERS: u64 = 28;
@@ -14,11 +14,11 @@ fn sent(counters: &Counters) -> u64 {
 
 /// Runs an idle cluster and returns the mean traffic of a node, in bytes of IP per second.
 fn rest(nodes: usize, seed: u64, time: Duration) -> u64 {
-    let mut cluster = Cluster::of(nodes, seed);
+    let mut cluster = Simulation::of(nodes, seed);
     cluster.expect_complete_within(secs(180));
     cluster.run_for(secs(60));
     let labels = cluster.running();
-    let total = |cluster: &Cluster| -> u64 {
+    let total = |cluster: &Simulation| -> u64 {
         labels.iter().map(|label| sent(&cluster.counters(label))).sum()
     };
     let (since, before) = (cluster.now(), total(&cluster));
@@ -43,10 +43,10 @@ fn idle_cluster_reports_nothing_for_ten_minutes() {
 #[test]
 fn refuted_suspicions_cost_few_datagrams() {
     for seed in seeds(3) {
-        let mut cluster = Cluster::of(64, seed);
+        let mut cluster = Simulation::of(64, seed);
         cluster.expect_complete_within(secs(20));
         cluster.run_for(secs(60));
-        let sent = |cluster: &Cluster| -> u64 {
+        let sent = |cluster: &Simulation| -> u64 {
             let all = cluster.running();
             all.iter().map(|label| cluster.counters(label).datagrams_sent).sum()
         };

@@ -1,7 +1,7 @@
 //! Nodes that cannot join learn the reason: their protocol version, name or advertised address.
 
 use chisme_proto::{ContactResult, Event, Refusal, VersionRange};
-use chisme_sim::{Cluster, Setup, few_seeds, secs};
+use chisme_sim::{Setup, Simulation, few_seeds, secs};
 
 use crate::protocol::fixtures::with_stranger;
 
@@ -65,11 +65,11 @@ fn long_name_is_rejected_among_short_names() {
 #[test]
 fn short_name_is_rejected_among_long_names() {
     for seed in few_seeds(2, 10) {
-        let mut cluster = Cluster::new(seed);
+        let mut cluster = Simulation::new(seed);
         for label in ["n0@a.example", "n1@b.example"] {
             cluster.setup(label);
         }
-        cluster.seed_with(&["n0@a.example"]);
+        cluster.set_seed_nodes(&["n0@a.example"]);
         cluster.start("n0@a.example");
         cluster.start("n1@b.example");
         cluster.expect_complete_within(secs(5));

@@ -1,10 +1,10 @@
 //! A node that leaves is reported as Left, never as Down.
 
 use chisme_proto::{Command, Instant, MemberState, StopReason};
-use chisme_sim::{Cluster, few_seeds, millis, secs, seeds};
+use chisme_sim::{Simulation, few_seeds, millis, secs, seeds};
 
-fn formed(nodes: usize, seed: u64) -> Cluster {
-    let mut cluster = Cluster::of(nodes, seed);
+fn formed(nodes: usize, seed: u64) -> Simulation {
+    let mut cluster = Simulation::of(nodes, seed);
     cluster.expect_complete_within(secs(5));
     cluster.run_for(secs(5));
     cluster
@@ -43,7 +43,7 @@ fn leaving_node_reports_no_changes() {
 
 /// Checks that the first eight nodes have seen the other 24 leave, and none go down.
 #[track_caller]
-fn expect_24_left(cluster: &mut Cluster, since: Instant) {
+fn expect_24_left(cluster: &mut Simulation, since: Instant) {
     cluster.expect_complete_within(secs(5));
     cluster.run_for(secs(60));
     assert_eq!(cluster.count_kind("down", since), 0);
@@ -89,7 +89,7 @@ fn all_nodes_leave_at_once() {
 
 #[test]
 fn lone_node_leaves() {
-    let mut cluster = Cluster::of(1, 1);
+    let mut cluster = Simulation::of(1, 1);
     cluster.run_for(secs(10));
     cluster.leave("n0");
     cluster.expect_within(secs(1), "the node stops", |c| c.running().is_empty());
@@ -100,7 +100,7 @@ fn lone_node_leaves() {
 fn rolling_restart_reports_no_down() {
     for seed in few_seeds(2, 10) {
         let mut cluster = formed(8, seed);
-        cluster.seed_with(&["n0", "n1", "n2", "n3", "n4", "n5", "n6", "n7"]);
+        cluster.set_seed_nodes(&["n0", "n1", "n2", "n3", "n4", "n5", "n6", "n7"]);
         let since = cluster.now();
         for i in 0..8 {
             let label = format!("n{i}");
@@ -149,13 +149,13 @@ fn lost_datagrams_do_not_hide_leave() {
 #[test]
 fn leaving_node_dials_no_seeds() {
     for seed in seeds(5) {
-        let mut cluster = Cluster::of(3, seed);
+        let mut cluster = Simulation::of(3, seed);
         cluster.expect_complete_within(secs(5));
         // No peer acknowledges the leave, so that n0 keeps running until the leave times out.
         cluster.freeze("n1");
         cluster.freeze("n2");
         cluster.setup("new");
-        cluster.seed_with(&["new"]);
+        cluster.set_seed_nodes(&["new"]);
         cluster.record_datagrams();
         cluster.leave("n0");
         cluster.command("n0", Command::ResolveSeeds);

@@ -1,7 +1,7 @@
 //! Name conflicts: two running nodes with the same name. Both report the error.
 
 use chisme_proto::{ContactResult, Event, NodeState, Refusal};
-use chisme_sim::{Cluster, few_seeds, secs};
+use chisme_sim::{Simulation, few_seeds, secs};
 
 fn names(event: &Event) -> Option<&str> {
     match event {
@@ -11,13 +11,13 @@ fn names(event: &Event) -> Option<&str> {
     }
 }
 
-fn reports_conflict(cluster: &Cluster, label: &str) -> bool {
+fn reports_conflict(cluster: &Simulation, label: &str) -> bool {
     cluster.log(label).events.iter().any(|(_, event)| names(event) == Some("n1@sim"))
 }
 
 /// Forms a cluster of five nodes and starts `second`, which has the name of n1.
-fn cluster_with_duplicate_name(seed: u64) -> Cluster {
-    let mut cluster = Cluster::of(5, seed);
+fn cluster_with_duplicate_name(seed: u64) -> Simulation {
+    let mut cluster = Simulation::of(5, seed);
     cluster.expect_complete_within(secs(5));
     let name = cluster.setup("n1").name.clone();
     cluster.setup("second").name = name;
@@ -99,7 +99,7 @@ fn newcomer_gets_name_after_holder_crashes() {
 #[test]
 fn lower_session_gives_way_when_islands_merge() {
     for seed in few_seeds(4, 20) {
-        let mut cluster = Cluster::new(seed);
+        let mut cluster = Simulation::new(seed);
         for island in ["a", "b"] {
             for i in 0..4 {
                 let label = format!("{island}{i}");
@@ -133,8 +133,8 @@ fn lower_session_gives_way_when_islands_merge() {
 #[test]
 fn duplicate_name_resolves_when_partition_heals() {
     for seed in few_seeds(4, 20) {
-        let mut cluster = Cluster::of(8, seed);
-        cluster.seed_with(&["n0", "n7"]);
+        let mut cluster = Simulation::of(8, seed);
+        cluster.set_seed_nodes(&["n0", "n7"]);
         cluster.expect_complete_within(secs(5));
         let name = cluster.setup("n1").name.clone();
         cluster.setup("second");
@@ -168,7 +168,7 @@ fn duplicate_name_resolves_when_partition_heals() {
 }
 
 /// Returns whether a node runs like a newcomer that was refused.
-fn has_given_way(cluster: &Cluster, label: &str) -> bool {
+fn has_given_way(cluster: &Simulation, label: &str) -> bool {
     let health = cluster.health_of(label);
     health.state == NodeState::Joining && health.is_refused && cluster.up_view(label).is_empty()
 }

@@ -4,10 +4,10 @@
 use std::collections::BTreeSet;
 
 use chisme_proto::{Event, Instant, NodeState};
-use chisme_sim::{Cluster, few_seeds, millis, secs, seeds};
+use chisme_sim::{Simulation, few_seeds, millis, secs, seeds};
 
-fn formed(nodes: usize, seed: u64) -> Cluster {
-    let mut cluster = Cluster::of(nodes, seed);
+fn formed(nodes: usize, seed: u64) -> Simulation {
+    let mut cluster = Simulation::of(nodes, seed);
     cluster.expect_complete_within(secs(5));
     cluster.run_for(secs(10) + millis(seed * 271 % 1_000));
     cluster
@@ -23,7 +23,12 @@ fn borrowed(labels: &[String]) -> Vec<&str> {
 
 /// Checks that each node of `side` reported each node of `other` as down and up once, and no peer of its own
 /// side.
-fn assert_lost_and_regained(cluster: &Cluster, side: &[String], other: &[String], since: Instant) {
+fn assert_lost_and_regained(
+    cluster: &Simulation,
+    side: &[String],
+    other: &[String],
+    since: Instant,
+) {
     for label in side {
         let seen = cluster.comings_and_goings(label, since);
         let expected: BTreeSet<String> = other
@@ -135,7 +140,7 @@ fn three_islands_merge() {
 #[test]
 fn islands_that_never_met_merge_through_seeds() {
     for seed in few_seeds(4, 20) {
-        let mut cluster = Cluster::new(seed);
+        let mut cluster = Simulation::new(seed);
         for island in ["a", "b"] {
             for i in 0..5 {
                 let label = format!("{island}{i}");
@@ -220,7 +225,7 @@ fn unheard_node_is_down_until_network_heals() {
 fn crashes_and_starts_during_partition_are_merged() {
     for seed in few_seeds(4, 20) {
         let mut cluster = formed(12, seed);
-        cluster.seed_with(&["n0", "n11"]);
+        cluster.set_seed_nodes(&["n0", "n11"]);
         let south = labels(6..12);
         cluster.partition(&borrowed(&south));
         cluster.run_for(secs(25));

@@ -1,17 +1,17 @@
 //! A restarted node keeps its name. Its new session replaces the old one at once, also at a new address.
 
 use chisme_proto::Instant;
-use chisme_sim::{Cluster, few_seeds, millis, secs};
+use chisme_sim::{Simulation, few_seeds, millis, secs};
 
-fn formed(nodes: usize, seed: u64) -> Cluster {
-    let mut cluster = Cluster::of(nodes, seed);
+fn formed(nodes: usize, seed: u64) -> Simulation {
+    let mut cluster = Simulation::of(nodes, seed);
     cluster.expect_complete_within(secs(5));
     cluster.run_for(secs(10) + millis(seed * 83 % 1_000));
     cluster
 }
 
 /// Checks that each other node reported the old process as down and the new one as up.
-fn assert_session_replaced(cluster: &Cluster, restarted: &str, since: Instant) {
+fn assert_session_replaced(cluster: &Simulation, restarted: &str, since: Instant) {
     let session = cluster.session(restarted);
     for label in cluster.running().iter().filter(|label| *label != restarted) {
         let seen = cluster.comings_and_goings(label, since);
@@ -23,7 +23,7 @@ fn assert_session_replaced(cluster: &Cluster, restarted: &str, since: Instant) {
 }
 
 /// Returns whether each other node knows the current session of `restarted`.
-fn is_current_session_known(cluster: &Cluster, restarted: &str) -> bool {
+fn is_current_session_known(cluster: &Simulation, restarted: &str) -> bool {
     let session = cluster.session(restarted);
     cluster.is_complete()
         && cluster.running().iter().filter(|label| *label != restarted).all(|label| {
@@ -65,7 +65,7 @@ fn restart_at_new_address_replaces_old_session() {
 fn seed_restart_replaces_old_session() {
     for seed in few_seeds(4, 20) {
         let mut cluster = formed(8, seed);
-        cluster.seed_with(&["n0", "n1", "n2"]);
+        cluster.set_seed_nodes(&["n0", "n1", "n2"]);
         let since = cluster.now();
         cluster.restart("n0");
         cluster.expect_within(secs(4), "the new process is known", |c| {
@@ -92,7 +92,7 @@ fn all_seeds_that_leave_and_restart_together_are_found_again() {
     for seed in few_seeds(4, 20) {
         let mut cluster = formed(8, seed);
         let all = ["n0", "n1", "n2"];
-        cluster.seed_with(&all);
+        cluster.set_seed_nodes(&all);
         all.iter().for_each(|seed| cluster.leave(seed));
         cluster.expect_within(secs(2), "they stop", |c| c.running().len() == 5);
         all.iter().for_each(|seed| cluster.start(seed));

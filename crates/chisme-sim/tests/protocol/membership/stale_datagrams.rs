@@ -1,16 +1,16 @@
 //! Datagrams can wait on a link or in a buffer while their sender crashes. They must not revive the sender.
 
-use chisme_sim::{Cluster, few_seeds, millis, secs, seeds};
+use chisme_sim::{Simulation, few_seeds, millis, secs, seeds};
 
-fn formed(seed: u64) -> Cluster {
-    let mut cluster = Cluster::of(8, seed);
+fn formed(seed: u64) -> Simulation {
+    let mut cluster = Simulation::of(8, seed);
     cluster.expect_complete_within(secs(5));
     cluster.run_for(secs(10));
     cluster
 }
 
 /// Checks that n0 reported n3 as down, and not as up again.
-fn assert_stays_down(cluster: &mut Cluster, since: chisme_proto::Instant) {
+fn assert_stays_down(cluster: &mut Simulation, since: chisme_proto::Instant) {
     cluster.expect_complete_within(secs(10));
     cluster.run_for(secs(10));
     let about_n3 = |change: &String| change.ends_with(" n3") && !change.starts_with("suspect");
@@ -77,8 +77,8 @@ fn stale_broadcast_revives_nobody() {
 }
 
 /// Cuts off the last `away` nodes for 40 s. During four of them n0 receives nothing.
-fn partition_with_a_silence(nodes: usize, away: usize, seed: u64) -> Cluster {
-    let mut cluster = Cluster::of(nodes, seed);
+fn partition_with_a_silence(nodes: usize, away: usize, seed: u64) -> Simulation {
+    let mut cluster = Simulation::of(nodes, seed);
     cluster.expect_complete_within(secs(5));
     let away: Vec<String> = (nodes - away..nodes).map(|n| format!("n{n}")).collect();
     cluster.partition(&away.iter().map(String::as_str).collect::<Vec<_>>());
@@ -119,7 +119,7 @@ fn silence_does_not_delay_the_merge() {
 #[test]
 fn cluster_recovers_quickly_after_total_outage() {
     for seed in few_seeds(1, 5) {
-        let mut cluster = Cluster::of(48, seed);
+        let mut cluster = Simulation::of(48, seed);
         cluster.expect_complete_within(secs(5));
         let outage =
             cluster.begin_fault("link = { from = 'all', to = 'all', is = { loss = 1.0 } }");

@@ -1,7 +1,7 @@
 //! A node with a wrong cookie or cluster name gets no answer, and its addresses get no amplified traffic.
 
 use chisme_proto::{ContactResult, Event, Rejection};
-use chisme_sim::{Cluster, Setup, few_seeds, keys, secs};
+use chisme_sim::{Setup, Simulation, few_seeds, keys, secs};
 
 use crate::protocol::fixtures::with_stranger;
 
@@ -32,7 +32,7 @@ fn assert_no_answer(seed: u64, change: impl Fn(&mut Setup)) {
     assert!(reported_at_most_every_ten_seconds(&cluster), "n0 reports too often");
 }
 
-fn reported_at_most_every_ten_seconds(cluster: &Cluster) -> bool {
+fn reported_at_most_every_ten_seconds(cluster: &Simulation) -> bool {
     let times: Vec<_> = cluster
         .log("n0")
         .events
@@ -64,7 +64,7 @@ fn foreign_cluster_name_gets_no_answer() {
 #[test]
 fn two_clusters_share_one_network() {
     for seed in few_seeds(2, 10) {
-        let mut cluster = Cluster::new(seed);
+        let mut cluster = Simulation::new(seed);
         for i in 0..10 {
             let label = format!("n{i}");
             if i % 2 == 1 {
@@ -72,7 +72,7 @@ fn two_clusters_share_one_network() {
             }
             cluster.start(&label);
         }
-        cluster.seed_with(&["n0", "n1"]);
+        cluster.set_seed_nodes(&["n0", "n1"]);
         cluster.run_for(secs(10));
         for i in 0..10 {
             let seen = cluster.up_view(&format!("n{i}"));

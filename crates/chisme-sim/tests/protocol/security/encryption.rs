@@ -1,13 +1,13 @@
 //! A running cluster turns encryption on or off.
 
 use chisme_proto::{Command, Encryption};
-use chisme_sim::{Cluster, secs, seeds};
+use chisme_sim::{Simulation, secs, seeds};
 
 /// The members change one after the other: first they encrypt, then they require it, and then they go back.
 #[test]
 fn change_of_encryption_loses_no_member() {
     for seed in seeds(5) {
-        let mut cluster = Cluster::of(5, seed);
+        let mut cluster = Simulation::of(5, seed);
         cluster.expect_complete_within(secs(5));
         let since = cluster.now();
         for encryption in [Encryption::On, Encryption::Required, Encryption::On, Encryption::Off] {

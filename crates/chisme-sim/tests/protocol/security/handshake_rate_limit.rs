@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use chisme_sim::{Cluster, Datagram, few_seeds, millis, secs, seeds};
+use chisme_sim::{Datagram, Simulation, few_seeds, millis, secs, seeds};
 
 /// Returns a cluster and distinct recorded Hellos to `n0`.
-fn with_hellos(seed: u64) -> (Cluster, Vec<Datagram>) {
-    let mut cluster = Cluster::of(4, seed);
+fn with_hellos(seed: u64) -> (Simulation, Vec<Datagram>) {
+    let mut cluster = Simulation::of(4, seed);
     cluster.expect_complete_within(secs(5));
     cluster.setup("asker");
     cluster.isolate("asker");
@@ -27,7 +27,7 @@ fn with_hellos(seed: u64) -> (Cluster, Vec<Datagram>) {
 }
 
 /// Sends one Hello per millisecond to `n0`.
-fn flood(cluster: &mut Cluster, hellos: &[Datagram], source: impl Fn(u16) -> SocketAddr) {
+fn flood(cluster: &mut Simulation, hellos: &[Datagram], source: impl Fn(u16) -> SocketAddr) {
     for (hello, i) in hellos.iter().zip(0..) {
         cluster.inject(source(i), "n0", &hello.bytes);
         cluster.run_for(millis(1));
@@ -119,7 +119,7 @@ fn cluster_survives_flood_and_accepts_newcomer() {
 #[test]
 fn unverified_newcomer_is_not_amplified() {
     for seed in few_seeds(2, 10) {
-        let mut cluster = Cluster::of(16, seed);
+        let mut cluster = Simulation::of(16, seed);
         cluster.expect_complete_within(secs(5));
         cluster.record_datagrams();
         // The newcomer receives no datagram, so that it cannot send a Proof.

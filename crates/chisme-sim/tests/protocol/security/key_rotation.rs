@@ -6,7 +6,7 @@ use chisme_proto::{
     ClusterName, Command, ContactResult, Cookie, KeyChange, KeyId, KeyRing, MemberKeys, Refusal,
     RequestId, StretchedCookie,
 };
-use chisme_sim::{Cluster, few_seeds, keys, micros, millis, secs, seeds};
+use chisme_sim::{Simulation, few_seeds, keys, micros, millis, secs, seeds};
 
 fn new_cookie() -> StretchedCookie {
     StretchedCookie::stretch(&Cookie::new(&"0d".repeat(32)).expect("a cookie"))
@@ -18,7 +18,7 @@ fn other_cookie() -> StretchedCookie {
 
 /// Asks for a change until each member is as it should be. Returns the ids of its keys.
 fn change(
-    cluster: &mut Cluster,
+    cluster: &mut Simulation,
     change: &KeyChange,
     is_done: impl Fn(&[KeyId]) -> bool,
 ) -> Vec<MemberKeys> {
@@ -37,7 +37,7 @@ fn change(
 }
 
 /// Makes all members accept a new key. Returns it, and the old one.
-fn add_new_key(cluster: &mut Cluster) -> [KeyId; 2] {
+fn add_new_key(cluster: &mut Simulation) -> [KeyId; 2] {
     let keys = change(cluster, &KeyChange::None, |keys| keys.len() == 1);
     let old = keys[0].report.as_ref().expect("it has answered").keys[0];
     let accept = KeyChange::Accept(new_cookie());
@@ -46,26 +46,26 @@ fn add_new_key(cluster: &mut Cluster) -> [KeyId; 2] {
 }
 
 /// Makes all members seal with a new key. Returns it, and the old one.
-fn use_new_key(cluster: &mut Cluster) -> [KeyId; 2] {
+fn use_new_key(cluster: &mut Simulation) -> [KeyId; 2] {
     let [new, old] = add_new_key(cluster);
     change(cluster, &KeyChange::Seal(new), |keys| keys == [new, old]);
     [new, old]
 }
 
-fn rotate(cluster: &mut Cluster) {
+fn rotate(cluster: &mut Simulation) {
     let [new, _] = use_new_key(cluster);
     let members = change(cluster, &KeyChange::Only(new), |keys| keys == [new]);
     assert!(members.iter().all(|member| member.report.as_ref().is_some_and(|r| r.saved)));
 }
 
-fn keys_of(cluster: &Cluster, label: &str) -> Vec<KeyId> {
+fn keys_of(cluster: &Simulation, label: &str) -> Vec<KeyId> {
     cluster.status(label).keys.iter().map(|key| key.id).collect()
 }
 
 #[test]
 fn large_cluster_changes_its_cookie_despite_loss() {
     for seed in seeds(3) {
-        let mut cluster = Cluster::of(128, seed);
+        let mut cluster = Simulation::of(128, seed);
         cluster.expect_complete_within(secs(10));
         cluster.run_for(secs(10));
         cluster.loss(0.1);
@@ -82,7 +82,7 @@ fn large_cluster_changes_its_cookie_despite_loss() {
 
 /// Returns whether members accept two new keys of two others, which ask at the same time.
 fn accept_both(seed: u64) -> bool {
-    let mut cluster = Cluster::of(6, seed);
+    let mut cluster = Simulation::of(6, seed);
     cluster.expect_complete_within(secs(5));
     cluster.loss(0.4);
     let cookies = [("n0", new_cookie()), ("n1", other_cookie())];
@@ -105,7 +105,7 @@ fn two_new_keys_are_not_accepted_at_once() {
 #[test]
 fn simultaneous_changes_do_not_divide_the_cluster() {
     for seed in few_seeds(20, 100) {
-        let mut cluster = Cluster::of(6, seed);
+        let mut cluster = Simulation::of(6, seed);
         cluster.expect_complete_within(secs(5));
         let [first, old] = add_new_key(&mut cluster);
         cluster.run_for(secs(11));
@@ -150,8 +150,8 @@ fn simultaneous_changes_do_not_divide_the_cluster() {
 }
 
 /// Returns a cluster that has changed its cookie without n3, which now starts with the old one.
-fn with_old_cookie_at_n3(seed: u64) -> Cluster {
-    let mut cluster = Cluster::of(4, seed);
+fn with_old_cookie_at_n3(seed: u64) -> Simulation {
+    let mut cluster = Simulation::of(4, seed);
     cluster.expect_complete_within(secs(5));
     cluster.crash("n3");
     cluster.run_for(secs(20));
@@ -193,8 +193,8 @@ fn late_refusal_does_not_bring_the_old_cookie_back() {
 }
 
 /// Returns four members, of which n0 has asked the others to accept a new key. It still waits for n1, which is cut off.
-fn with_unfinished_change(seed: u64) -> (Cluster, RequestId) {
-    let mut cluster = Cluster::of(4, seed);
+fn with_unfinished_change(seed: u64) -> (Simulation, RequestId) {
+    let mut cluster = Simulation::of(4, seed);
     cluster.expect_complete_within(secs(5));
     cluster.partition(&["n1"]);
     let request = RequestId(7);
@@ -223,7 +223,7 @@ fn member_that_joins_meanwhile_gets_the_key_too() {
 #[test]
 fn revoked_key_is_rejected_after_partition() {
     for seed in few_seeds(2, 10) {
-        let mut cluster = Cluster::of(5, seed);
+        let mut cluster = Simulation::of(5, seed);
         cluster.expect_complete_within(secs(5));
         let [new, old] = use_new_key(&mut cluster);
         cluster.partition(&["n3", "n4"]);
@@ -234,7 +234,7 @@ fn revoked_key_is_rejected_after_partition() {
         cluster.heal();
         let others = ["n1", "n2", "n3", "n4"];
         let reject_it =
-            |cluster: &Cluster| others.iter().all(|label| keys_of(cluster, label) == [new]);
+            |cluster: &Simulation| others.iter().all(|label| keys_of(cluster, label) == [new]);
         assert!(cluster.run_until(secs(15), reject_it), "seed {seed}");
     }
 }
@@ -242,7 +242,7 @@ fn revoked_key_is_rejected_after_partition() {
 #[test]
 fn member_that_was_away_follows_the_others() {
     for seed in few_seeds(4, 20) {
-        let mut cluster = Cluster::of(5, seed);
+        let mut cluster = Simulation::of(5, seed);
         cluster.expect_complete_within(secs(5));
         let [new, old] = add_new_key(&mut cluster);
         cluster.isolate("n4");
@@ -272,7 +272,7 @@ fn member_is_asked_again_after_restart() {
 
 #[test]
 fn key_requests_do_not_shorten_each_other() {
-    let mut cluster = Cluster::of(4, 1);
+    let mut cluster = Simulation::of(4, 1);
     cluster.expect_complete_within(secs(5));
     cluster.partition(&["n1"]);
     for number in 0..15 {
@@ -290,7 +290,7 @@ fn key_requests_do_not_shorten_each_other() {
 #[test]
 fn cookie_change_loses_no_member() {
     for seed in seeds(5) {
-        let mut cluster = Cluster::of(5, seed);
+        let mut cluster = Simulation::of(5, seed);
         cluster.expect_complete_within(secs(5));
         let since = cluster.now();
         let cluster_name = ClusterName::default();

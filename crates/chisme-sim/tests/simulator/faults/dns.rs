@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use chisme_sim::{Cluster, dissect, millis, secs};
+use chisme_sim::{Simulation, dissect, millis, secs};
 
 /// Starts n4, which resolves its seeds n0 to n3 about once per second. The seeds do not run, so that the
 /// dialed addresses depend only on DNS.
-fn seeking_node(seed: u64) -> Cluster {
-    let mut cluster = Cluster::new(seed);
+fn seeking_node(seed: u64) -> Simulation {
+    let mut cluster = Simulation::new(seed);
     let seeds = ["n0", "n1", "n2", "n3"];
-    cluster.seed_with(&seeds);
+    cluster.set_seed_nodes(&seeds);
     for label in seeds {
         cluster.setup(label);
     }
@@ -22,7 +22,7 @@ fn seeking_node(seed: u64) -> Cluster {
 }
 
 /// Runs for `time` and returns the addresses that receive a Hello.
-fn dialed(cluster: &mut Cluster, time: Duration) -> BTreeSet<SocketAddr> {
+fn dialed(cluster: &mut Simulation, time: Duration) -> BTreeSet<SocketAddr> {
     let before = cluster.recorded().len();
     cluster.run_for(time);
     let sent = cluster.recorded()[before..].iter();
@@ -31,7 +31,7 @@ fn dialed(cluster: &mut Cluster, time: Duration) -> BTreeSet<SocketAddr> {
         .collect()
 }
 
-fn addresses(cluster: &Cluster, nodes: &[usize]) -> BTreeSet<SocketAddr> {
+fn addresses(cluster: &Simulation, nodes: &[usize]) -> BTreeSet<SocketAddr> {
     nodes.iter().map(|node| cluster.address(&format!("n{node}"))).collect()
 }
 

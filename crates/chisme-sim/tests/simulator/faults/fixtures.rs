@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use chisme_proto::{Counters, Rejection};
-use chisme_sim::{Cluster, millis};
+use chisme_sim::{Simulation, millis};
 
 /// Longer than the latency of a network without faults.
 pub(crate) const MAX_LATENCY: Duration = millis(5);
@@ -12,17 +12,17 @@ pub(crate) const MAX_LATENCY: Duration = millis(5);
 const PING: Duration = millis(1_500);
 
 /// Forms a cluster of two nodes, so that each receives datagrams only from the other.
-pub(crate) fn cluster_of_two(seed: u64) -> Cluster {
-    Cluster::builder().nodes(2).seed(seed).formed()
+pub(crate) fn cluster_of_two(seed: u64) -> Simulation {
+    Simulation::builder().nodes(2).rng_seed(seed).formed()
 }
 
-pub(crate) fn cluster_of(nodes: usize, seed: u64) -> Cluster {
-    Cluster::builder().nodes(nodes).seed(seed).formed()
+pub(crate) fn cluster_of(nodes: usize, seed: u64) -> Simulation {
+    Simulation::builder().nodes(nodes).rng_seed(seed).formed()
 }
 
 /// Runs for `time` and returns the increase of a counter.
 pub(crate) fn growth(
-    cluster: &mut Cluster,
+    cluster: &mut Simulation,
     label: &str,
     time: Duration,
     counter: impl Fn(&Counters) -> u64,
@@ -45,7 +45,7 @@ pub(crate) fn replayed(counters: &Counters) -> u64 {
 }
 
 /// Lets each node ping all others. Returns the nodes that answered, for each node.
-pub(crate) fn reached(cluster: &mut Cluster, nodes: usize) -> Vec<Vec<usize>> {
+pub(crate) fn reached(cluster: &mut Simulation, nodes: usize) -> Vec<Vec<usize>> {
     let label = |node: usize| format!("n{node}");
     let mut asked = Vec::new();
     for from in 0..nodes {

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use chisme_sim::scenario::{Burst, Fault, Group, LateReplay, Latency, Link, TimedFault};
-use chisme_sim::{Cluster, millis, secs};
+use chisme_sim::{Simulation, millis, secs};
 
 use crate::simulator::scenario_reference::accepted;
 
 /// Faults in the syntax of scenario files. The faults of one entry start together.
-const EACH: [&[&str]; 39] = [
+const EACH: [&[&str]; 41] = [
     &["link = { from = 'node[0]', to = 'rest', both_ways = true, is = { loss = 0.5 } }"],
     &[
         "link = { from = 'all', to = 'all', is = { duplicate = 0.3, reorder = 0.3, corrupt = 0.1 } }",
@@ -56,10 +56,12 @@ const EACH: [&[&str]; 39] = [
     // The restarted node sends a Hello, which the attack reflects.
     &["attack = { nodes = 'all', kind = 'reflect', rate = 20 }", "restart = { nodes = 'node[1]' }"],
     &["pause = 'node[6]'"],
+    &["kill = 'random(2)'"],
+    &["cut = { from = 'node[1]', to = 'node[2..5]', both_ways = true }"],
 ];
 
-fn eight(seed: u64) -> Cluster {
-    let mut cluster = Cluster::builder().nodes(8).seed(seed).formed();
+fn eight(seed: u64) -> Simulation {
+    let mut cluster = Simulation::builder().nodes(8).rng_seed(seed).formed();
     cluster.zones(&["a", "b"]);
     cluster
 }
@@ -97,7 +99,7 @@ fn faults_start_and_end_on_schedule() {
     let mut cluster = eight(1);
     cluster.begin_fault(TimedFault::from(frozen(3)).after(secs(2)).lasting(secs(20)));
     cluster.begin_fault("at = '1s'\nfor = '20s'\ncut = { off = 'node[0..2]' }");
-    let views = |cluster: &Cluster| [4, 0].map(|n| cluster.view_of(&format!("n{n}")).len());
+    let views = |cluster: &Simulation| [4, 0].map(|n| cluster.view_of(&format!("n{n}")).len());
     cluster.run_for(millis(900));
     assert_eq!(views(&cluster), [8, 8]);
     cluster.run_for(secs(18));
@@ -108,7 +110,7 @@ fn faults_start_and_end_on_schedule() {
 #[test]
 fn restarted_hosts_exchange_their_addresses() {
     let mut cluster = eight(1);
-    let of = |cluster: &Cluster, labels: [&str; 3]| labels.map(|label| cluster.address(label));
+    let of = |cluster: &Simulation, labels: [&str; 3]| labels.map(|label| cluster.address(label));
     let before = of(&cluster, ["n1", "n2", "n3"]);
     cluster.begin_fault("for = '5s'\nrestart = { nodes = 'node[1..4]', swap_addresses = true }");
     cluster.run_for(secs(4));
@@ -209,7 +211,7 @@ fn attack_sends_at_its_configured_rate() {
 fn unanswered_dns_lookup_times_out() {
     // First the resolver does not answer, then it answers that the name does not exist.
     let joined = |answer: &str| {
-        let mut cluster = Cluster::new(8);
+        let mut cluster = Simulation::new(8);
         cluster.start("n0");
         cluster.setup("n1");
         let lie = format!("dns = {{ nodes = 'node[1]', answer = '{answer}' }}");

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use chisme_sim::{Cluster, millis, secs};
+use chisme_sim::{Simulation, millis, secs};
 
 use super::fixtures::{MAX_LATENCY, cluster_of, cluster_of_two, growth, reached, received};
 
@@ -109,7 +109,7 @@ fn kernel_of_a_paused_machine_answers_nobody() {
 #[test]
 fn small_buffer_drops_excess_until_fault_ends() {
     let mut cluster = cluster_of(4, 25);
-    let read_after_a_stall = |cluster: &mut Cluster| {
+    let read_after_a_stall = |cluster: &mut Simulation| {
         let before = received(&cluster.counters("n1"));
         let stall = cluster.begin_fault("stall = 'node[1]'");
         cluster
@@ -149,10 +149,10 @@ fn rest_group_contains_all_undrawn_nodes() {
 
 #[test]
 fn resuming_a_running_process_fails() {
-    type Verb = fn(&mut Cluster, &str);
+    type Verb = fn(&mut Simulation, &str);
     let verbs: [(Verb, Verb, &str); 2] = [
-        (Cluster::freeze, Cluster::thaw, "n1 is not frozen"),
-        (Cluster::stall, Cluster::unstall, "n1 is not stalled"),
+        (Simulation::freeze, Simulation::thaw, "n1 is not frozen"),
+        (Simulation::stall, Simulation::unstall, "n1 is not stalled"),
     ];
     for (stop, resume, message) in verbs {
         let mut cluster = cluster_of_two(27);

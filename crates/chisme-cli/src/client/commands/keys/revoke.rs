@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use anyhow::{Context, bail};
-use chisme::KeyId;
+use chisme::keys::KeyId;
 use chisme_terminal::complain;
 
 use super::roster::Roster;

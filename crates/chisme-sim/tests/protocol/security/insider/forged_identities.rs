@@ -5,15 +5,15 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use chisme_proto::NodeState;
-use chisme_sim::{Cluster, Datagram, few_seeds, millis, secs, seeds};
+use chisme_sim::{Datagram, Simulation, few_seeds, millis, secs, seeds};
 
 use super::forger::{BODY, Forger, UPDATES, section, sections};
 
 const LEAVING_ACK: u8 = 10;
 
 /// Eight members, and for each one a forger that speaks in its name.
-fn cluster_with_forgers(seed: u64) -> (Cluster, BTreeMap<String, Forger>) {
-    let mut cluster = Cluster::new(seed);
+fn cluster_with_forgers(seed: u64) -> (Simulation, BTreeMap<String, Forger>) {
+    let mut cluster = Simulation::new(seed);
     cluster.record_datagrams();
     (0..8).for_each(|n| cluster.start(&format!("n{n}")));
     cluster.expect_complete_within(secs(5));
@@ -66,13 +66,13 @@ struct Impostor {
 }
 
 impl Impostor {
-    fn claim_all_names(cluster: &mut Cluster, forgers: BTreeMap<String, Forger>) -> Self {
+    fn claim_all_names(cluster: &mut Simulation, forgers: BTreeMap<String, Forger>) -> Self {
         let names = cluster.running();
         Self::claim(cluster, forgers, &names)
     }
 
     fn claim(
-        cluster: &mut Cluster,
+        cluster: &mut Simulation,
         mut forgers: BTreeMap<String, Forger>,
         names: &[String],
     ) -> Self {
@@ -98,7 +98,7 @@ impl Impostor {
     }
 
     /// Answers every question whether the claimed process lives.
-    fn answer_for(&mut self, cluster: &mut Cluster, duration: Duration) {
+    fn answer_for(&mut self, cluster: &mut Simulation, duration: Duration) {
         let end = cluster.now() + duration;
         while cluster.now() < end {
             let new = cluster.recorded()[self.read..].to_vec();

@@ -1,7 +1,7 @@
 //! A faulty member makes up record versions and message numbers of `n1`. Within 30 s all is right again.
 
 use chisme_proto::{Received, RecordEdit};
-use chisme_sim::{Cluster, few_seeds, secs};
+use chisme_sim::{Simulation, few_seeds, secs};
 use sha2::{Digest as _, Sha256};
 
 use super::forger::{BODY, Forger, TRANSFER, cluster_with_forger, section};
@@ -37,7 +37,7 @@ fn checkpoint(session: u64, number: u64) -> Vec<u8> {
 }
 
 /// Sends one item to `n2` alone. The forger's own process is gone afterwards.
-fn forge(cluster: &mut Cluster, forger: &mut Forger, item: &[u8]) {
+fn forge(cluster: &mut Simulation, forger: &mut Forger, item: &[u8]) {
     let body = [forger.sender.clone(), section(BODY, &[&[1], item].concat())].concat();
     let forged = forger.seal(TRANSFER, &cluster.session("n2").to_u64().to_be_bytes(), &body);
     cluster.inject(forger.from, "n2", &forged);
@@ -88,7 +88,7 @@ fn forged_message_number_mutes_nobody() {
 }
 
 /// Checks that every reader gets the next message of `n1`, 30 s after the attack.
-fn assert_heard_after_30_s(cluster: &mut Cluster) {
+fn assert_heard_after_30_s(cluster: &mut Simulation) {
     cluster.run_for(secs(30));
     cluster.publish("n1", "cache", "real");
     cluster.run_for(secs(5));

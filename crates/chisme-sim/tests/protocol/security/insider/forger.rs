@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use chisme_proto::RecordEdit;
-use chisme_sim::{Cluster, Datagram, secs};
+use chisme_sim::{Datagram, Simulation, secs};
 use hkdf::Hkdf;
 use hmac::{Hmac, KeyInit, Mac};
 use rand::rngs::ChaCha8Rng;
@@ -66,7 +66,7 @@ impl Forger {
     }
 
     /// Speaks in the present incarnation of `mad`. What it said before it refuted a suspicion does not count.
-    pub(crate) fn be_current(&mut self, cluster: &Cluster) {
+    pub(crate) fn be_current(&mut self, cluster: &Simulation) {
         let incarnation = u8::try_from(cluster.counters("mad").refutations).expect("few");
         *self.sender.last_mut().expect("the incarnation is its last field") = incarnation;
     }
@@ -74,7 +74,7 @@ impl Forger {
     /// Returns the Body section of a foca Gossip from `mad` to `receiver`, with a suspicion of each member in its incarnation.
     pub(crate) fn gossip(
         &self,
-        cluster: &Cluster,
+        cluster: &Simulation,
         receiver: &str,
         suspects: &[(&str, u8)],
     ) -> Vec<u8> {
@@ -157,8 +157,8 @@ pub(crate) fn sections(datagram: &Datagram) -> Vec<&[u8]> {
 }
 
 /// Returns a cluster of five nodes and the member `mad`, a forger for `mad`, and all datagrams so far.
-pub(crate) fn cluster_with_forger(seed: u64) -> (Cluster, Forger, Vec<Datagram>) {
-    let mut cluster = Cluster::new(seed);
+pub(crate) fn cluster_with_forger(seed: u64) -> (Simulation, Forger, Vec<Datagram>) {
+    let mut cluster = Simulation::new(seed);
     cluster.record_datagrams();
     for label in ["n0", "n1", "n2", "n3", "n4", "mad"] {
         cluster.start(label);

@@ -2,7 +2,7 @@
 //! when the member stops sending.
 
 use chisme_proto::Rejection;
-use chisme_sim::{Cluster, Datagram, few_seeds, millis, secs};
+use chisme_sim::{Datagram, Simulation, few_seeds, millis, secs};
 use rand::seq::IndexedRandom;
 
 use super::forger::{BODY, PROBE, PROBE_ACK, RELAY, SWIM, UPDATES, cluster_with_forger, section};
@@ -35,7 +35,7 @@ fn malformed_datagram_is_counted_once() {
     let model = recorded.iter().rev().find(|d| d.to == target && d.bytes[1] == SWIM).expect("one");
     let mut body = forger.sender.clone();
     body.extend_from_slice(&[BODY, 0, 1, 255]);
-    let counted = |cluster: &Cluster| {
+    let counted = |cluster: &Simulation| {
         let c = cluster.counters("n0");
         let rejected = c.rejections().map(|(_, n)| n).sum::<u64>();
         (c.rejected(Rejection::Malformed), c.datagrams_received - c.datagrams_accepted - rejected)

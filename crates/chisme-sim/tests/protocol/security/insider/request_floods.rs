@@ -1,12 +1,12 @@
 //! A member that has the cookie floods others with anti-entropy and record requests.
 
-use chisme_sim::{Cluster, millis, secs};
+use chisme_sim::{Simulation, millis, secs};
 use sha2::{Digest as _, Sha256};
 
 use super::forger::{BODY, DIGEST, Forger, SWIM, TRANSFER, cluster_with_forger, section, sections};
 
 /// Returns the number of Transfer datagrams from `n0` to the forger since index `from`.
-fn records_drawn(cluster: &Cluster, from: usize, forger: &Forger) -> usize {
+fn records_drawn(cluster: &Simulation, from: usize, forger: &Forger) -> usize {
     let of_n0 = cluster.address("n0");
     let drawn = cluster.recorded()[from..].iter();
     drawn.filter(|d| d.from == of_n0 && d.to == forger.from && d.bytes[1] == TRANSFER).count()
@@ -15,7 +15,7 @@ fn records_drawn(cluster: &Cluster, from: usize, forger: &Forger) -> usize {
 const SYNC: u8 = 0x40;
 
 /// Returns a request for ten of the 15 fragments of n4's record.
-fn ask_for_n4(cluster: &Cluster) -> Vec<u8> {
+fn ask_for_n4(cluster: &Simulation) -> Vec<u8> {
     // One item, a Request.
     let mut ask = vec![1, 2];
     ask.extend_from_slice(&Sha256::digest("n4@sim")[..16]);
@@ -32,7 +32,7 @@ fn record_requests_are_rate_limited() {
     let receiver = cluster.session("n0").to_u64().to_be_bytes();
     // Request fragments of the large record of n4 once, and then a hundred times at the same time.
     let ask = ask_for_n4(&cluster);
-    let mut flood = |cluster: &mut Cluster, times: usize| {
+    let mut flood = |cluster: &mut Simulation, times: usize| {
         let from = cluster.recorded().len();
         for _ in 0..times {
             let body = [forger.sender.clone(), section(BODY, &ask)].concat();
@@ -54,7 +54,7 @@ fn empty_page_is_answered_with_missing_members() {
     let (mut cluster, mut forger, _) = cluster_with_forger(1);
     cluster.freeze("mad");
     let receiver = cluster.session("n0").to_u64().to_be_bytes();
-    let is_answered = |cluster: &mut Cluster, forger: &mut Forger, buckets: &[u8]| {
+    let is_answered = |cluster: &mut Simulation, forger: &mut Forger, buckets: &[u8]| {
         let from = cluster.recorded().len();
         // An empty page that covers all name hashes in these buckets.
         let page = [&[2], buckets, &[0], &[0xff; 16], &[1, 0, 0]].concat();

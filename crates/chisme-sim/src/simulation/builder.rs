@@ -1,12 +1,12 @@
 //! Builds clusters for embedders, and runs a test with many seeds.
 //!
-//! Uses only the public API of [`Cluster`].
+//! Uses only the public API of [`Simulation`].
 
 use std::time::Duration;
 
 use chisme_proto::{Record, Service};
 
-use super::{Cluster, random_seeds};
+use super::{Simulation, random_seeds};
 use crate::secs;
 use crate::world::{Network, Setup, in_order, part_of_all};
 
@@ -16,21 +16,21 @@ const FORMATION_TIMEOUT: Duration = secs(30);
 /// A callback that changes the configuration of a node, given its number.
 type Configure<'a> = Box<dyn Fn(usize, &mut Setup) + 'a>;
 
-/// Configures and builds a cluster. Created by [`Cluster::builder`].
+/// Configures and builds a cluster. Created by [`Simulation::builder`].
 ///
 /// ```
-/// use chisme_sim::{Cluster, millis};
+/// use chisme_sim::{Simulation, millis};
 ///
-/// let cluster = Cluster::builder()
+/// let cluster = Simulation::builder()
 ///     .nodes(5)
-///     .seed(7)
+///     .rng_seed(7)
 ///     .latency(millis(10), millis(40))
 ///     .configure(|_, setup| setup.config.detector.suspicion_timeout = millis(3_000))
 ///     .formed();
 /// assert_eq!(cluster.view_of("n3").len(), 5);
 /// ```
 #[must_use = "a builder does nothing until it builds"]
-pub struct Builder<'a> {
+pub struct SimulationBuilder<'a> {
     nodes: usize,
     seed: u64,
     seeds: Vec<String>,
@@ -40,11 +40,11 @@ pub struct Builder<'a> {
     configure: Option<Configure<'a>>,
 }
 
-impl Cluster {
+impl Simulation {
     /// Returns a builder. The defaults are three nodes, random seed 0, `n0` as the seed node, no
     /// loss, and a latency of 0.2 to 2 ms.
-    pub fn builder() -> Builder<'static> {
-        Builder {
+    pub fn builder() -> SimulationBuilder<'static> {
+        SimulationBuilder {
             nodes: 3,
             seed: 0,
             seeds: vec!["n0".to_owned()],
@@ -55,7 +55,7 @@ impl Cluster {
     }
 }
 
-impl<'a> Builder<'a> {
+impl<'a> SimulationBuilder<'a> {
     /// Sets the number of nodes. They are labelled `n0`, `n1` and so on.
     pub const fn nodes(mut self, nodes: usize) -> Self {
         self.nodes = nodes;
@@ -63,13 +63,13 @@ impl<'a> Builder<'a> {
     }
 
     /// Sets the seed of all random numbers: the same seed and the same calls give the same run.
-    pub const fn seed(mut self, seed: u64) -> Self {
+    pub const fn rng_seed(mut self, seed: u64) -> Self {
         self.seed = seed;
         self
     }
 
     /// Sets the nodes that a seed look-up returns. They may be started later.
-    pub fn seeds(mut self, labels: &[&str]) -> Self {
+    pub fn seed_nodes(mut self, labels: &[&str]) -> Self {
         self.seeds = labels.iter().map(|&label| label.to_owned()).collect();
         self
     }
@@ -103,21 +103,21 @@ impl<'a> Builder<'a> {
 
     /// Sets a callback that changes the configuration of each node, given its number, before it
     /// starts.
-    pub fn configure<'b>(self, change: impl Fn(usize, &mut Setup) + 'b) -> Builder<'b>
+    pub fn configure<'b>(self, change: impl Fn(usize, &mut Setup) + 'b) -> SimulationBuilder<'b>
     where
         'a: 'b,
     {
-        Builder { configure: Some(Box::new(change)), ..self }
+        SimulationBuilder { configure: Some(Box::new(change)), ..self }
     }
 
     /// Starts all nodes at once. They do not know each other yet.
-    pub fn build(&self) -> Cluster {
+    pub fn build(&self) -> Simulation {
         self.build_with(self.seed)
     }
 
     /// Starts all nodes and runs until each node sees all others. Panics if this takes more than 30
     /// s.
-    pub fn formed(&self) -> Cluster {
+    pub fn formed(&self) -> Simulation {
         let mut cluster = self.build();
         cluster.expect_complete_within(FORMATION_TIMEOUT);
         cluster
@@ -130,7 +130,7 @@ impl<'a> Builder<'a> {
     /// ([`Command::Assume`](chisme_proto::Command::Assume)), but they do not disseminate them and
     /// no replay window is open yet. Each node sends its first probe after a random part of its
     /// period. The records do not contain the corresponding events.
-    pub fn acquainted(&self) -> Cluster {
+    pub fn acquainted(&self) -> Simulation {
         let mut cluster = self.build();
         cluster.world.preform();
         cluster
@@ -143,9 +143,9 @@ impl<'a> Builder<'a> {
     /// with only that seed. That command sets `CHISME_SIM_SEED`, which overrides `seeds`.
     ///
     /// ```
-    /// use chisme_sim::{Cluster, secs};
+    /// use chisme_sim::{Simulation, secs};
     ///
-    /// Cluster::builder().nodes(5).check(0..10, |cluster| {
+    /// Simulation::builder().nodes(5).check(0..10, |cluster| {
     ///     cluster.crash("n4");
     ///     cluster.expect_view_within(secs(15), "n0", &["n0", "n1", "n2", "n3"]);
     /// });
@@ -153,18 +153,18 @@ impl<'a> Builder<'a> {
     pub fn check<T>(
         &self,
         seeds: impl IntoIterator<Item = u64>,
-        test: impl Fn(&mut Cluster) -> T,
+        test: impl Fn(&mut Simulation) -> T,
     ) -> Vec<T> {
         check(seeds, |empty| {
-            *empty = self.build_with(empty.seed());
+            *empty = self.build_with(empty.rng_seed());
             empty.expect_complete_within(FORMATION_TIMEOUT);
             test(empty)
         })
     }
 
-    fn build_with(&self, seed: u64) -> Cluster {
-        let mut cluster = Cluster::new(seed);
-        cluster.seed_with(&self.seeds.iter().map(String::as_str).collect::<Vec<_>>());
+    fn build_with(&self, seed: u64) -> Simulation {
+        let mut cluster = Simulation::new(seed);
+        cluster.set_seed_nodes(&self.seeds.iter().map(String::as_str).collect::<Vec<_>>());
         *cluster.network() = self.network.with_seed(seed);
         for number in 0..self.nodes {
             let label = format!("n{number}");
@@ -182,7 +182,7 @@ impl<'a> Builder<'a> {
 /// Runs a test once per seed, each time with an empty cluster: the test starts the nodes that it
 /// needs.
 ///
-/// As with [`Builder::check`], a failure prints its seed and the command that runs it again, and the values that `test`
+/// As with [`SimulationBuilder::check`], a failure prints its seed and the command that runs it again, and the values that `test`
 /// returns are returned.
 ///
 /// ```
@@ -195,6 +195,9 @@ impl<'a> Builder<'a> {
 ///     cluster.expect_view_within(secs(10), "n0", &["n0", "n1"]);
 /// });
 /// ```
-pub fn check<T>(seeds: impl IntoIterator<Item = u64>, test: impl Fn(&mut Cluster) -> T) -> Vec<T> {
-    random_seeds::chosen(seeds).map(|seed| test(&mut Cluster::new(seed))).collect()
+pub fn check<T>(
+    seeds: impl IntoIterator<Item = u64>,
+    test: impl Fn(&mut Simulation) -> T,
+) -> Vec<T> {
+    random_seeds::chosen(seeds).map(|seed| test(&mut Simulation::new(seed))).collect()
 }

@@ -10,16 +10,16 @@ use chisme_proto::{
     RequestId, Session, StopReason,
 };
 
-use super::Cluster;
+use super::Simulation;
 use crate::observers::views;
 use crate::world::{Datagram, Host, Process, ProcessLog, describe, label};
 
 /// The maximum number of labels in a message.
 const MAX_LISTED: usize = 12;
 
-impl Cluster {
+impl Simulation {
     /// Returns the seed of this run.
-    pub const fn seed(&self) -> u64 {
+    pub const fn rng_seed(&self) -> u64 {
         self.world.seed
     }
 

@@ -7,10 +7,10 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
+use crate::net::transport::Connecting;
 use crate::seed::SeedAddresses;
 
 /// The time until the first warning.
@@ -62,7 +62,12 @@ impl SeedWarnings {
     }
 
     /// Logs the warning if it is due. `addresses` returns the addresses of the seeds.
-    pub(crate) fn check(&mut self, is_alone: bool, addresses: impl Fn() -> SeedAddresses) {
+    pub(crate) fn check(
+        &mut self,
+        is_alone: bool,
+        addresses: impl Fn() -> SeedAddresses,
+        connect: impl Fn(SocketAddr) -> Connecting,
+    ) {
         if !is_alone {
             self.due = None;
             self.own_due = None;
@@ -82,8 +87,9 @@ impl SeedWarnings {
             self.due = Some(now + FIRST_WARNING_DELAY);
             return;
         }
+        let attempts = others.iter().take(MAX_TCP_ATTEMPTS).map(|&seed| (seed, connect(seed)));
         self.reporter = JoinSet::new();
-        self.reporter.spawn(report(others));
+        self.reporter.spawn(report(others.len(), attempts.collect()));
         self.due = Some(now + WARNING_INTERVAL);
     }
 
@@ -106,11 +112,10 @@ impl SeedWarnings {
     }
 }
 
-/// Logs that these seeds do not answer. If one of them accepts TCP, a node runs there.
-async fn report(seeds: Vec<SocketAddr>) {
-    let addresses = seeds.len();
-    for seed in seeds.iter().take(MAX_TCP_ATTEMPTS) {
-        let connected = timeout(TCP_CONNECT_TIMEOUT, TcpStream::connect(seed)).await;
+/// Logs that this number of seeds do not answer. If one of them accepts TCP, a node runs there.
+async fn report(addresses: usize, attempts: Vec<(SocketAddr, Connecting)>) {
+    for (seed, connecting) in attempts {
+        let connected = timeout(TCP_CONNECT_TIMEOUT, connecting).await;
         if matches!(connected, Ok(Ok(_))) {
             tracing::warn!(
                 target: "chisme::seed", addresses, %seed,
@@ -131,6 +136,10 @@ async fn report(seeds: Vec<SocketAddr>) {
 mod tests {
     use super::*;
 
+    fn silence(_: SocketAddr) -> Connecting {
+        Box::pin(std::future::pending())
+    }
+
     fn others() -> SeedAddresses {
         SeedAddresses { others: vec![([127, 0, 0, 1], 1).into()], own: Vec::new() }
     }
@@ -138,21 +147,21 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn lone_node_warns_after_ten_seconds() {
         let mut warnings = SeedWarnings::default();
-        warnings.check(true, SeedAddresses::default);
+        warnings.check(true, SeedAddresses::default, silence);
         assert_eq!(warnings.due(), None, "there are no seed addresses");
-        warnings.check(true, others);
+        warnings.check(true, others, silence);
         assert_eq!(warnings.due(), Some(Instant::now() + FIRST_WARNING_DELAY));
         tokio::time::advance(FIRST_WARNING_DELAY).await;
-        warnings.check(true, others);
+        warnings.check(true, others, silence);
         assert_eq!(warnings.due(), Some(Instant::now() + WARNING_INTERVAL));
-        warnings.check(false, others);
+        warnings.check(false, others, silence);
         assert_eq!(warnings.due(), None, "the node has a member");
     }
 
     #[tokio::test(start_paused = true)]
     async fn answer_of_a_seed_postpones_the_warning() {
         let mut warnings = SeedWarnings::default();
-        warnings.check(true, others);
+        warnings.check(true, others, silence);
         warnings.seed_answered();
         assert!(warnings.seed_answers());
         assert_eq!(warnings.due(), Some(Instant::now() + ANSWER_TTL));
@@ -164,12 +173,12 @@ mod tests {
     async fn seeds_with_only_own_addresses_are_reported() {
         let own = || SeedAddresses { others: Vec::new(), own: vec![([10, 0, 0, 1], 4747).into()] };
         let mut warnings = SeedWarnings::default();
-        warnings.check(true, own);
+        warnings.check(true, own, silence);
         assert_eq!(warnings.due(), Some(Instant::now() + FIRST_WARNING_DELAY_ALONE));
         tokio::time::advance(FIRST_WARNING_DELAY_ALONE).await;
-        warnings.check(true, own);
+        warnings.check(true, own, silence);
         assert_eq!(warnings.due(), Some(Instant::now() + WARNING_INTERVAL));
-        warnings.check(true, others);
+        warnings.check(true, others, silence);
         assert_eq!(
             warnings.due(),
             Some(Instant::now() + FIRST_WARNING_DELAY),

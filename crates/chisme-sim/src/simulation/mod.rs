@@ -21,7 +21,7 @@ use crate::millis;
 use crate::observers::{Deliveries, Stream, check_snapshots};
 use crate::scenario::{Link, ScenarioError, TimedFault, validate};
 use crate::world::{Datagram, Network, NodeSet, RuleId, Scope, Setup, World, panics, part_of_all};
-pub use builder::{Builder, check};
+pub use builder::{SimulationBuilder, check};
 pub use random_seeds::{few_seeds, runs_all, seeds};
 
 /// How often a condition is checked while time passes.
@@ -33,7 +33,7 @@ const CHECK_INTERVAL: Duration = millis(10);
 /// if its label is new. All other methods panic if there is no machine with the label; only seeds
 /// may name machines that do not exist. Every failed assertion prints the command that repeats the
 /// run.
-pub struct Cluster {
+pub struct Simulation {
     pub(crate) world: World,
     pub(crate) faults: Faults,
     /// The rules that `partition` and `hold` created. `heal` removes them.
@@ -41,7 +41,7 @@ pub struct Cluster {
     requests: u64,
 }
 
-impl Cluster {
+impl Simulation {
     /// Creates a cluster without machines.
     pub fn new(seed: u64) -> Self {
         let mut world = World::new(seed);
@@ -52,7 +52,7 @@ impl Cluster {
 
     /// Creates a cluster in which `n0`, `n1` and so on start at once, with `n0` as the seed node.
     pub fn of(nodes: usize, seed: u64) -> Self {
-        Self::builder().nodes(nodes).seed(seed).build()
+        Self::builder().nodes(nodes).rng_seed(seed).build()
     }
 
     /// Returns the configuration that the node of a machine uses from its next start on. Creates
@@ -64,7 +64,7 @@ impl Cluster {
 
     /// Sets the machines that a seed look-up returns from now on. They may be stopped or not exist
     /// yet.
-    pub fn seed_with(&mut self, labels: &[&str]) {
+    pub fn set_seed_nodes(&mut self, labels: &[&str]) {
         self.world.seeds = labels.iter().map(|&label| label.to_owned()).collect();
     }
 
@@ -83,7 +83,13 @@ impl Cluster {
         self.world.start(index);
     }
 
-    /// Ends a process without a leave, as SIGKILL does.
+    /// Kills a process, as SIGKILL does. Its host closes its connections, so peers know within milliseconds.
+    pub fn kill(&mut self, label: &str) {
+        let index = self.index(label);
+        assert!(self.world.kill(index), "{label} does not run");
+    }
+
+    /// Ends a process together with its host, as a power failure does. Peers need about 4 s to detect that.
     pub fn crash(&mut self, label: &str) {
         let index = self.index(label);
         assert!(self.world.crash(index), "{label} does not run");
@@ -196,13 +202,20 @@ impl Cluster {
 
     /// Cuts these machines off from all others in both directions, in addition to earlier cuts. A
     /// machine that starts later needs a [`setup`](Self::setup) first; this applies to all cuts.
+    ///
+    /// # Panics
+    /// If nobody is inside, or nobody outside.
     pub fn partition(&mut self, inside: &[&str]) {
-        let inside = self.set_of(inside);
-        self.cut(Scope::Across(inside), Link::cut());
+        self.cut(self.border_of(inside), Link::cut());
     }
 
     /// Drops datagrams that `from` sends to `to`. The opposite direction stays open.
+    ///
+    /// # Panics
+    /// If there is no link from one group to the other.
     pub fn partition_oneway(&mut self, from: &[&str], to: &[&str]) {
+        let has_link = from.iter().any(|sender| to.iter().any(|receiver| sender != receiver));
+        assert!(has_link, "a cut from {from:?} to {to:?} cuts nothing");
         let links = Scope::Between(self.set_of(from), self.set_of(to));
         self.cut(links, Link::cut());
     }
@@ -214,12 +227,20 @@ impl Cluster {
 
     /// Holds datagrams between these machines and all others back until [`heal`](Self::heal).
     pub fn hold(&mut self, inside: &[&str]) {
-        let inside = self.set_of(inside);
-        self.cut(Scope::Across(inside), Link::clogged());
+        self.cut(self.border_of(inside), Link::clogged());
     }
 
     fn cut(&mut self, scope: Scope, link: Link) {
         self.cuts.push(self.world.rule(scope, link, None));
+    }
+
+    /// Returns the links between these machines and all others.
+    fn border_of(&self, inside: &[&str]) -> Scope {
+        let border = Scope::Across(self.set_of(inside));
+        assert!(!inside.is_empty(), "a partition of nobody cuts nothing");
+        let has_outside = self.world.hosts.iter().any(|host| !inside.contains(&&*host.label));
+        assert!(has_outside, "a partition of {inside:?} cuts nothing: that is everybody");
+        border
     }
 
     fn set_of(&self, labels: &[&str]) -> NodeSet {
@@ -227,8 +248,11 @@ impl Cluster {
         NodeSet::of(&numbers)
     }
 
-    /// Removes all cuts and delivers the datagrams held back. Other link impairments stay.
+    /// Removes all cuts, and delivers the datagrams held back. That includes the active faults of
+    /// [`begin_fault`](Self::begin_fault) that block links: `cut`, `flip_flop`, `swizzle`, and links that clog or reject.
+    /// Loss, latency and other impairments stay.
     pub fn heal(&mut self) {
+        self.faults.end_cuts(&mut self.world);
         for id in std::mem::take(&mut self.cuts) {
             self.world.network.remove(id);
         }
@@ -277,9 +301,9 @@ impl Cluster {
     /// the fault and the group or number.
     ///
     /// ```
-    /// use chisme_sim::{Cluster, scenario::Fault, secs};
+    /// use chisme_sim::{Simulation, scenario::Fault, secs};
     ///
-    /// let mut cluster = Cluster::builder().nodes(8).seed(3).formed();
+    /// let mut cluster = Simulation::builder().nodes(8).rng_seed(3).formed();
     /// cluster.begin_fault("for = '20s'\nlink = { from = 'node[1]', to = 'rest', is = { loss = 0.3 } }");
     /// let frozen = cluster.begin_fault(Fault::Freeze("node[5..7]".parse()?));
     /// cluster.run_for(secs(15));
@@ -367,12 +391,12 @@ impl Cluster {
     }
 }
 
-impl Drop for Cluster {
+impl Drop for Simulation {
     fn drop(&mut self) {
         // Runs of scenarios report their failures themselves.
         if std::thread::panicking() && !panics::are_caught() {
             let again = random_seeds::command(self.world.seed);
-            eprintln!("this was seed {} at {:?}; again: {again}", self.seed(), self.elapsed());
+            eprintln!("this was seed {} at {:?}; again: {again}", self.rng_seed(), self.elapsed());
         }
     }
 }

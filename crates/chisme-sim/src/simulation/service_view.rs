@@ -3,26 +3,28 @@
 use std::time::{Duration, SystemTime};
 
 use chisme_proto::{Command, Instant};
-use chisme_view::{Health, Member, RoundTrips, Snapshot};
+use chisme_view::{Health, Member, NodeContext, Snapshot};
 
-use super::Cluster;
+use super::Simulation;
 use crate::world::EPOCH_MILLIS;
 
-impl Cluster {
+impl Simulation {
     /// Returns the members that the node sees, as `chisme::Cluster::snapshot` does in production.
     pub fn snapshot_of(&self, label: &str) -> Snapshot {
         let host = self.host(label);
         let node = &self.process(label).node;
-        let rtts = RoundTrips::default();
+        // Each snapshot has other random numbers, and the same ones in each run.
+        let context =
+            NodeContext::new(self.world.seed ^ node.session().to_u64() ^ self.now().as_nanos());
         let start = u64::try_from(host.clock.unix_millis(Instant::default(), EPOCH_MILLIS));
         let start = SystemTime::UNIX_EPOCH + Duration::from_millis(start.unwrap_or(0));
         let mut members = Vec::new();
         for view in std::iter::once(node.local()).chain(node.members()) {
             if let Some(rtt) = node.rtt(&view.name) {
-                rtts.set(view.session, rtt);
+                context.set_rtt(view.session, rtt);
             }
             let since = start + Duration::from_nanos(view.since.as_nanos());
-            members.push(Member::new(view, since, &rtts));
+            members.push(Member::new(view, since, &context));
         }
         let local = members.remove(0);
         Snapshot::new(local, members)

@@ -1,0 +1,33 @@
+//! The table that says who is called down, by whom, and when.
+
+use chisme_sim::outcome::FaultDowns;
+use chisme_terminal::{Cell, Table};
+
+/// The maximum number of rows. `--json` has all.
+const MAX_ROWS: usize = 20;
+
+/// Returns a row for each fault, pair of groups and reason. Returns nothing if there are no Downs.
+pub(crate) fn table(all: &[FaultDowns]) -> String {
+    if all.is_empty() {
+        return String::new();
+    }
+    let header = ["FAULT", "DOWN", "CALLED BY", "REASON", "DOWNS", "FIRST AFTER", "LAST AFTER"];
+    let mut table = Table::new(false, &header);
+    for downs in all.iter().take(MAX_ROWS) {
+        let cells = [
+            downs.fault.clone(),
+            downs.down.clone(),
+            downs.by.clone(),
+            downs.reason.clone(),
+            downs.count.to_string(),
+            format!("{:.2} s", downs.first),
+            format!("{:.2} s", downs.last),
+        ];
+        table.add_row(cells.map(Cell::from));
+    }
+    let mut text = table.render() + "\n";
+    if all.len() > MAX_ROWS {
+        text += &format!("and {} more rows, which `run --json` lists\n", all.len() - MAX_ROWS);
+    }
+    text
+}

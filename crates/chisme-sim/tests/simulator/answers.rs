@@ -1,0 +1,120 @@
+//! The simulator answers the question that was asked: a fault does what it says or is refused, and its Downs are reported.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use chisme_sim::outcome::{Outcome, Verdict};
+use chisme_sim::scenario::Scenario;
+use chisme_sim::{Point, Simulation, run, secs};
+
+fn passed(text: &str) -> Outcome {
+    let scenario = Scenario::parse("test", text).unwrap_or_else(|error| panic!("{error}"));
+    let outcome = run(&scenario, &Point::new(), 1);
+    assert_eq!(outcome.verdict, Verdict::Passed);
+    outcome
+}
+
+/// Returns the fault, the groups, the reason and the count of each row.
+fn rows(outcome: &Outcome) -> Vec<String> {
+    let mut rows = Vec::new();
+    for row in &outcome.figures.downs_by_fault {
+        rows.push(format!(
+            "{}: {} by {}, {} {}",
+            row.fault, row.down, row.by, row.count, row.reason
+        ));
+    }
+    rows
+}
+
+#[test]
+fn partition_has_detection_times_by_zone() {
+    let outcome = passed(
+        "nodes = { count = 15, zones = ['a', 'b', 'c'] }
+         expect = { last_detection = { max = '20s' } }
+         fault = [{ at = '5s', for = '40s', cut = { off = 'zone:c' } }]",
+    );
+    let expected = [
+        "cut off zone:c: zone:c by zone:a, 25 no_response",
+        "cut off zone:c: zone:c by zone:b, 25 no_response",
+        "cut off zone:c: zone:a by zone:c, 25 no_response",
+        "cut off zone:c: zone:b by zone:c, 25 no_response",
+    ];
+    assert_eq!(rows(&outcome), expected);
+    assert_eq!(outcome.figures.detections.len(), 100);
+    assert!(outcome.figures.downs_by_fault.iter().all(|row| row.first > 2.0));
+}
+
+#[test]
+fn kill_is_known_at_once_and_crash_after_seconds() {
+    let outcome = passed(
+        "nodes = { count = 5 }
+         fault = [{ at = '10s', kill = 'node[3]' }, { at = '20s', crash = 'node[4]' }]",
+    );
+    let expected = [
+        "kill node[3]: node[3] by rest, 4 process_exited",
+        "crash node[4]: node[4] by rest, 3 no_response",
+    ];
+    assert_eq!(rows(&outcome), expected);
+    let [kill, crash] = &outcome.figures.downs_by_fault[..] else { panic!("two rows") };
+    assert!(kill.last < 0.1 && crash.first > 2.0, "{kill:?} {crash:?}");
+}
+
+#[test]
+fn cut_both_ways_leaves_other_links_open() {
+    let cut = "cut = { from = 'node[0]', to = 'node[1]', both_ways = true }";
+    let mut three = Simulation::builder().nodes(3).formed();
+    three.begin_fault(cut);
+    three.run_for(secs(60));
+    three.assert_complete();
+
+    let mut two = Simulation::builder().nodes(2).formed();
+    two.begin_fault(cut);
+    let received = ["n0", "n1"].map(|label| two.counters(label).datagrams_received);
+    two.run_for(secs(20));
+    for (label, before) in ["n0", "n1"].into_iter().zip(received) {
+        // A few were on their way.
+        assert!(two.counters(label).datagrams_received <= before + 5, "{label}");
+    }
+}
+
+#[test]
+fn cuts_that_would_do_something_else_are_refused() {
+    for (cut, problem) in [
+        ("islands = ['node[0]+node[1]', 'node[1]+node[2]']", "node 1 is on two islands"),
+        ("islands = ['random(1)', 'node[2]']", "may overlap"),
+        ("bridge = 'node[0..2]'", "cuts nothing"),
+        ("off = 'node[0]', both_ways = true", "both_ways goes with"),
+    ] {
+        let text =
+            format!("nodes = {{ count = 3 }}\nfault = [{{ for = '9s', cut = {{ {cut} }} }}]");
+        let error = Scenario::parse("test", &text).expect_err(cut).to_string();
+        assert!(error.contains(problem), "{error}");
+    }
+}
+
+#[test]
+fn partitions_that_cut_nothing_panic() {
+    let faults: [fn(&mut Simulation); 4] = [
+        |cluster| cluster.partition(&["n0", "n1", "n2"]),
+        |cluster| cluster.partition(&[]),
+        |cluster| cluster.hold(&["n0", "n1", "n2"]),
+        |cluster| cluster.partition_oneway(&["n0"], &["n0"]),
+    ];
+    for (number, fault) in faults.into_iter().enumerate() {
+        let mut cluster = Simulation::builder().nodes(3).build();
+        assert!(catch_unwind(AssertUnwindSafe(|| fault(&mut cluster))).is_err(), "fault {number}");
+    }
+}
+
+#[test]
+fn heal_ends_the_cuts_of_faults() {
+    for fault in
+        ["cut = { off = 'half' }", "link = { from = 'half', to = 'rest', is = { clog = true } }"]
+    {
+        let mut cluster = Simulation::builder().nodes(4).formed();
+        cluster.begin_fault(fault);
+        cluster.run_for(secs(15));
+        assert!(!cluster.is_complete(), "{fault}");
+        cluster.heal();
+        cluster.expect_complete_within(secs(30));
+    }
+}

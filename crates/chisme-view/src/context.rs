@@ -1,0 +1,83 @@
+//! What all members in the view of one node share: round-trip times and random numbers.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use chisme_proto::Session;
+use rand::SeedableRng;
+use rand::rngs::Xoshiro256PlusPlus;
+
+/// The state behind [`Member::rtt`](crate::Member::rtt) and [`select::weighted`](crate::select::weighted). Each node has
+/// its own, so a simulated node makes the same choices in each run. Clones share it.
+#[derive(Clone)]
+pub struct NodeContext(Arc<Shared>);
+
+struct Shared {
+    /// The last known round-trip time to each member that is up.
+    rtts: Mutex<BTreeMap<Session, Duration>>,
+    /// Balances load, and protects nothing.
+    rng: Mutex<Xoshiro256PlusPlus>,
+}
+
+impl NodeContext {
+    /// Returns a context without round-trip times, whose random numbers follow from `rng_seed`.
+    pub fn new(rng_seed: u64) -> Self {
+        let rng = Mutex::new(Xoshiro256PlusPlus::seed_from_u64(rng_seed));
+        Self(Arc::new(Shared { rtts: Mutex::default(), rng }))
+    }
+
+    /// Sets the round-trip time to a member.
+    pub fn set_rtt(&self, member: Session, rtt: Duration) {
+        lock(&self.0.rtts).insert(member, rtt);
+    }
+
+    /// Removes the round-trip time to a member.
+    pub fn forget_rtt(&self, member: Session) {
+        lock(&self.0.rtts).remove(&member);
+    }
+
+    pub(crate) fn rtt(&self, member: Session) -> Option<Duration> {
+        lock(&self.0.rtts).get(&member).copied()
+    }
+
+    /// Returns the random number generator of the node.
+    pub fn rng(&self) -> MutexGuard<'_, Xoshiro256PlusPlus> {
+        lock(&self.0.rng)
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Always equal, so that two values of a member compare equal although the round-trip time has changed.
+impl PartialEq for NodeContext {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for NodeContext {}
+
+impl fmt::Debug for NodeContext {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("NodeContext").finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn departed_members_are_removed() {
+        let context = NodeContext::new(0);
+        let [a, b] = [1, 2].map(Session::from_u64);
+        context.set_rtt(a, Duration::from_millis(3));
+        context.set_rtt(b, Duration::from_millis(5));
+        context.forget_rtt(a);
+        assert_eq!((context.rtt(a), context.rtt(b)), (None, Some(Duration::from_millis(5))));
+    }
+}

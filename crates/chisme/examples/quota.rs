@@ -1,0 +1,243 @@
+//! A sharded usage counter with its own TCP protocol. Each key has an owner, and counts move when owners change. Limits are
+//! cached on each instance and invalidated by messages. One instance bills.
+//!
+//! `tests/testkit/quota.rs` runs this file under turmoil, with partitions, loss and crashes. Only the two socket types differ.
+//!
+//! ```text
+//! export CHISME_COOKIE=a-long-shared-secret
+//! cargo run -p chisme --example quota -- a@127.0.0.1 8001
+//! cargo run -p chisme --example quota -- b@127.0.0.1 8002 127.0.0.1:4747
+//! echo INC ada | nc localhost 8001
+//! echo GET ada | nc localhost 8002
+//! ```
+
+use std::collections::BTreeMap;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::pin::pin;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use anyhow::{Context, bail, ensure};
+use chisme::{Cluster, Cookie, Received, Service, select, shutdown_signal};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+#[cfg(not(test))]
+use tokio::net::{TcpListener, TcpStream};
+use tokio::time::{sleep, timeout};
+#[cfg(test)]
+use turmoil::net::{TcpListener, TcpStream};
+
+const SERVICE: &str = "quota";
+
+/// The most instances that run at once.
+const MAX_INSTANCES: usize = 5;
+
+const CALL_TIMEOUT: Duration = Duration::from_secs(1);
+const HAND_OVER_INTERVAL: Duration = Duration::from_secs(1);
+const BILLING_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Stands for a database that all instances share. In `main`, each process has its own.
+#[derive(Default)]
+pub(crate) struct Database {
+    limits: BTreeMap<String, u64>,
+    /// Who has billed, in order.
+    pub(crate) billed: Vec<String>,
+}
+
+struct Quota {
+    cluster: Cluster,
+    database: Arc<Mutex<Database>>,
+    counts: Mutex<Counts>,
+    cached_limits: Mutex<BTreeMap<String, u64>>,
+}
+
+/// The count of a key is the sum of its parts. A part has a unique name, so it may be handed over twice.
+#[derive(Default)]
+struct Counts {
+    parts: BTreeMap<String, BTreeMap<String, u64>>,
+    /// Names the parts that this instance increments now. A part that was handed over never changes again.
+    generation: u64,
+}
+
+#[tokio::main]
+async fn main() -> anyhow::Result<()> {
+    let asked_to_end = shutdown_signal();
+    let mut args = std::env::args().skip(1);
+    let name = args.next().context("usage: quota NAME@HOST PORT [SEED...]")?;
+    let port: u16 = args.next().context("the port of the service is missing")?.parse()?;
+    let cookie = Cookie::new(&std::env::var("CHISME_COOKIE").context("set CHISME_COOKIE")?)?;
+    let mut builder = Cluster::builder(&name).cookie(cookie);
+    for seed in args {
+        builder = builder.seed(&seed);
+    }
+    run(builder.start().await?, port, Arc::default(), asked_to_end).await
+}
+
+/// Runs an instance until `end`. Then it hands its counts over, and leaves.
+pub(crate) async fn run(
+    cluster: Cluster,
+    port: u16,
+    database: Arc<Mutex<Database>>,
+    end: impl Future<Output = ()>,
+) -> anyhow::Result<()> {
+    let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).await?;
+    let (counts, cached_limits) = Default::default();
+    let quota = Arc::new(Quota { cluster, database, counts, cached_limits });
+    tokio::select! {
+        biased;
+        () = quota.invalidate_limits() => {}
+        result = quota.own_keys(port, end) => result?,
+        result = quota.serve(listener) => result?,
+        result = quota.bill() => result?,
+    }
+    quota.cluster.leave().await;
+    Ok(())
+}
+
+/// Sends one line to an instance, and returns its answer.
+pub(crate) async fn call(addr: SocketAddr, request: &str) -> anyhow::Result<String> {
+    let exchange = async {
+        let mut stream = BufReader::new(TcpStream::connect(addr).await?);
+        stream.write_all(format!("{request}\n").as_bytes()).await?;
+        let mut answer = String::new();
+        stream.read_line(&mut answer).await?;
+        ensure!(!answer.is_empty() && !answer.starts_with("ERR"), "{addr} answers {answer:?}");
+        Ok(answer.trim().to_owned())
+    };
+    timeout(CALL_TIMEOUT, exchange).await?
+}
+
+impl Quota {
+    async fn serve(self: &Arc<Self>, listener: TcpListener) -> anyhow::Result<()> {
+        loop {
+            let (stream, _) = listener.accept().await?;
+            let quota = Arc::clone(self);
+            tokio::spawn(async move {
+                let mut stream = BufReader::new(stream);
+                let mut request = String::new();
+                timeout(CALL_TIMEOUT, stream.read_line(&mut request)).await??;
+                let answer = quota.answer(request.trim()).await;
+                let answer = answer.unwrap_or_else(|error| format!("ERR {error}"));
+                stream.write_all(format!("{answer}\n").as_bytes()).await
+            });
+        }
+    }
+
+    async fn answer(&self, request: &str) -> anyhow::Result<String> {
+        let words: Vec<&str> = request.split(' ').collect();
+        match words[..] {
+            [verb @ ("INC" | "GET"), key] => match self.other_owner(key) {
+                Some(owner) => call(owner, &format!("HERE {verb} {key}")).await,
+                None => Ok(self.count_here(verb, key)),
+            },
+            // Instances may disagree on the owner, so a request is forwarded only once.
+            ["HERE", verb, key] => Ok(self.count_here(verb, key)),
+            ["MERGE", key, part, count] => {
+                self.merge(key, part, count.parse()?);
+                Ok("OK".to_owned())
+            }
+            ["SETLIMIT", key, limit] => {
+                lock(&self.database).limits.insert(key.to_owned(), limit.parse()?);
+                self.cluster.publish("limits", key).await?;
+                Ok("OK".to_owned())
+            }
+            ["LIMIT", key] => {
+                let mut cache = lock(&self.cached_limits);
+                let limit = cache.entry(key.to_owned()).or_insert_with(|| self.load_limit(key));
+                Ok(limit.to_string())
+            }
+            _ => bail!("unknown request"),
+        }
+    }
+
+    fn load_limit(&self, key: &str) -> u64 {
+        lock(&self.database).limits.get(key).copied().unwrap_or(0)
+    }
+
+    /// Returns the address of the instance that owns a key, unless that is this one.
+    fn other_owner(&self, key: &str) -> Option<SocketAddr> {
+        let instances = self.cluster.instances(SERVICE);
+        select::owner(&instances, key).filter(|owner| !owner.member.is_local)?.addr()
+    }
+
+    fn count_here(&self, verb: &str, key: &str) -> String {
+        let mut counts = lock(&self.counts);
+        let own_part = format!("{}/{}", self.cluster.snapshot().local().session, counts.generation);
+        let parts = counts.parts.entry(key.to_owned()).or_default();
+        if verb == "INC" {
+            *parts.entry(own_part).or_default() += 1;
+        }
+        parts.values().sum::<u64>().to_string()
+    }
+
+    fn merge(&self, key: &str, part: &str, count: u64) {
+        lock(&self.counts).parts.entry(key.to_owned()).or_default().insert(part.to_owned(), count);
+    }
+
+    /// Offers this instance as an owner until `end`.
+    ///
+    /// It looks for counts of other owners again and again. Doing so only when instances change would strand those that
+    /// arrive later, and those whose owner did not answer.
+    async fn own_keys(&self, port: u16, end: impl Future<Output = ()>) -> anyhow::Result<()> {
+        let registration = self.cluster.register(Service::new(SERVICE, port)).await?;
+        let mut end = pin!(end);
+        while timeout(HAND_OVER_INTERVAL, &mut end).await.is_err() {
+            self.hand_over().await;
+        }
+        registration.drain().await?;
+        // Until then, others may still forward requests to this instance.
+        sleep(Duration::from_secs(1)).await;
+        self.hand_over().await;
+        Ok(())
+    }
+
+    async fn hand_over(&self) {
+        let keys: Vec<String> = lock(&self.counts).parts.keys().cloned().collect();
+        for key in keys {
+            let Some(owner) = self.other_owner(&key) else { continue };
+            let mut parts = self.take_parts(&key).into_iter();
+            for (part, count) in parts.by_ref() {
+                if call(owner, &format!("MERGE {key} {part} {count}")).await.is_err() {
+                    self.merge(&key, &part, count);
+                    break;
+                }
+            }
+            for (part, count) in parts {
+                self.merge(&key, &part, count);
+            }
+        }
+    }
+
+    fn take_parts(&self, key: &str) -> BTreeMap<String, u64> {
+        let mut counts = lock(&self.counts);
+        counts.generation += 1;
+        counts.parts.remove(key).unwrap_or_default()
+    }
+
+    async fn invalidate_limits(&self) {
+        let mut messages = self.cluster.subscribe("limits");
+        while let Some(received) = messages.next().await {
+            match received {
+                Received::Message(message) => {
+                    _ = lock(&self.cached_limits).remove(&*message.text())
+                }
+                Received::Missed => lock(&self.cached_limits).clear(),
+            }
+        }
+    }
+
+    async fn bill(&self) -> anyhow::Result<()> {
+        let majority = self.cluster.majority_of(MAX_INSTANCES).await?;
+        loop {
+            let instances = self.cluster.instances(SERVICE);
+            let is_oldest = select::oldest(&instances).is_some_and(|oldest| oldest.member.is_local);
+            if is_oldest && majority.holds() {
+                lock(&self.database).billed.push(self.cluster.name().host().to_owned());
+            }
+            sleep(BILLING_INTERVAL).await;
+        }
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().expect("no task panics")
+}

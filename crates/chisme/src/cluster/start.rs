@@ -1,0 +1,199 @@
+//! Starts a node: opens its sockets, and connects its driver to its handle.
+
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
+
+use chisme_proto::{
+    Command, DEFAULT_PORT, Identity, Input, Node, NodeName, PORT_SPAN, QuorumCount, Session,
+    is_allowed,
+};
+use chisme_view::NodeContext;
+use tokio::sync::{Semaphore, broadcast, mpsc, oneshot};
+use tracing::Instrument;
+
+use super::builder::{Builder, StartError, check_bind};
+use super::handle::{Channels, Cluster, FixedSettings};
+use super::messages::MAX_IN_FLIGHT;
+use crate::driver::{Driver, Publisher, Request, State};
+use crate::net::lifelines::Lifelines;
+use crate::net::transport::{Addresses, Transport};
+use crate::platform::Platform;
+use crate::seed::{Seeds, dns_sources};
+use crate::view::clock::Clock;
+use crate::view::event::EVENT_CAPACITY;
+use crate::view::latest;
+use crate::view::snapshot::Published;
+use crate::view::subscriptions::{Deliverer, Subscriptions};
+
+/// The maximum number of requests that wait for the driver.
+const REQUEST_CAPACITY: usize = 64;
+
+/// What a handle needs from a node that has started.
+type Opened = (Channels, FixedSettings);
+
+impl Builder {
+    /// Starts the node. Returns as soon as its sockets are open, without waiting for the seeds.
+    ///
+    /// The node runs on a thread of its own, so no task of the service can hold it up. Its seed sources run there, too, and
+    /// must not block. The methods of [`Cluster`] need a tokio runtime with time enabled. In a test with paused time, use
+    /// [`run_on`](Self::run_on).
+    ///
+    /// Cancel safe: a node that has already started stops again.
+    ///
+    /// # Errors
+    /// [`StartError`] if a setting is wrong. Nothing was started then.
+    pub async fn start(self) -> Result<Cluster, StartError> {
+        let platform = Arc::clone(&self.platform);
+        // First of all: a process that starts later may stretch its cookie sooner, and must not count as older.
+        let session = match self.session {
+            Some(session) => session,
+            None => Session::new(platform.unix_millis(), random_number(&*platform)? as u32),
+        };
+        let (sender, opened) = oneshot::channel();
+        let (on_end, sockets_closed) = latest::channel(());
+        let node = Box::pin(self.run(session, sender));
+        let thread = platform.spawn(node, Box::new(on_end)).map_err(StartError::System)?;
+        let Ok(opened) = opened.await else {
+            return Err(StartError::System(io::Error::other("its event loop has ended")));
+        };
+        let (channels, fixed) = opened?;
+        Ok(Cluster::new(channels, fixed, sockets_closed, thread))
+    }
+
+    /// Runs the node to its end. As soon as its sockets are open, `sender` gets the parts of its handle.
+    async fn run(self, session: Session, sender: oneshot::Sender<Result<Opened, StartError>>) {
+        // Sending fails if the caller has dropped its future.
+        match self.open(session).await {
+            Ok((opened, driver)) => {
+                _ = sender.send(Ok(opened));
+                let span = crate::telemetry::log::span(driver.node.name());
+                driver.run().instrument(span).await;
+            }
+            Err(error) => _ = sender.send(Err(error)),
+        }
+    }
+
+    /// Opens the sockets, and returns the node with the parts of its handle.
+    async fn open(self, session: Session) -> Result<(Opened, Driver), StartError> {
+        let name = NodeName::parse(&self.name)?;
+        let cluster = self.cluster()?;
+        let mut config = self.config(&cluster)?;
+        let Self { platform, allowed, siblings, save_cookie, mut sources, .. } = self;
+        let resolver = platform.resolver(self.resolver);
+        sources.extend(dns_sources(&self.seeds, &resolver)?);
+        let seeds = Arc::new(Seeds::new(sources).allowing(&allowed));
+        let mut transport = bind(&*platform, &self.bind).await?;
+
+        let Addresses { endpoints, is_guess, all } = transport.advertise(&self.advertise);
+        let is_reachable = endpoints.iter().any(|addr| is_allowed(addr.ip(), &allowed));
+        if !is_guess && !is_reachable {
+            tracing::warn!(
+                "this node allows only networks without its own address {endpoints}: nodes with the same networks ignore it"
+            );
+        }
+        config.endpoint_is_guess = is_guess;
+        config.addresses = all;
+        let key = config.keys.id();
+        let identity = Identity { name: name.clone(), session, endpoints };
+        let context = NodeContext::new(random_number(&*platform)?);
+        let clock = Clock::start(Arc::clone(&platform), context);
+        let random = platform.random_bytes().map_err(StartError::System)?;
+        let node = Node::new(config, identity, random, clock.now());
+        let mut node = node.map_err(|error| StartError::Config(error.to_string()))?;
+        if save_cookie.is_some() {
+            // The caller took this cookie from where the next start finds it, so it counts as saved.
+            node.handle_input(Input::Command(Command::SetSaved(key)), clock.now());
+        }
+
+        let lifelines = if self.lifelines {
+            Lifelines::listen(&mut *transport, &allowed)
+        } else {
+            Lifelines::none()
+        };
+        let (channels, requests, publisher) = connect(&node, &clock);
+        let fixed = FixedSettings {
+            name,
+            cluster,
+            bound: transport.local_addrs(),
+            resolver,
+            allowed,
+            platform: Arc::clone(&platform),
+        };
+        let driver = Driver {
+            node,
+            alarm: platform.alarm(),
+            platform,
+            clock,
+            transport,
+            lifelines,
+            requests,
+            siblings,
+            seeds,
+            save_cookie,
+            publisher,
+            state: State::default(),
+        };
+        Ok(((channels, fixed), driver))
+    }
+}
+
+/// Returns both ends of the channels between the handles and the driver.
+fn connect(node: &Node, clock: &Clock) -> (Channels, mpsc::Receiver<Request>, Publisher) {
+    let (request_sender, requests) = mpsc::channel(REQUEST_CAPACITY);
+    let (snapshots, snapshot_receiver) = latest::channel(Published::of(node, clock, 0));
+    let (events, event_receiver) = broadcast::channel(EVENT_CAPACITY);
+    let (contacts, contacts_receiver) = latest::channel(QuorumCount::default());
+    let subscriptions = Arc::new(Subscriptions::default());
+    let messages = Deliverer(Arc::clone(&subscriptions));
+    let publisher = Publisher {
+        snapshots,
+        contacts,
+        events,
+        messages,
+        clock: clock.clone(),
+        stop_reason: None,
+    };
+    let channels = Channels {
+        requests: request_sender,
+        snapshots: snapshot_receiver,
+        contacts: contacts_receiver,
+        clock: clock.clone(),
+        events: event_receiver,
+        subscriptions,
+        publishing: Semaphore::new(MAX_IN_FLIGHT),
+    };
+    (channels, requests, publisher)
+}
+
+/// Binds the requested addresses. Without any, binds all addresses of the host at the first free default port.
+async fn bind(
+    platform: &dyn Platform,
+    requested: &[SocketAddr],
+) -> Result<Box<dyn Transport>, StartError> {
+    check_bind(requested)?;
+    if !requested.is_empty() {
+        let bound = platform.bind(requested).await;
+        return bound.map_err(|(addr, error)| StartError::Bind { addr, error });
+    }
+    let last = DEFAULT_PORT + PORT_SPAN - 1;
+    let mut error = io::Error::from(io::ErrorKind::AddrInUse);
+    for port in DEFAULT_PORT..=last {
+        // A host without IPv6 refuses the first of these with another error.
+        for any in [IpAddr::V6(Ipv6Addr::UNSPECIFIED), IpAddr::V4(Ipv4Addr::UNSPECIFIED)] {
+            match platform.bind(&[SocketAddr::new(any, port)]).await {
+                Ok(transport) => return Ok(transport),
+                Err((_, refused)) => error = refused,
+            }
+            if error.kind() == io::ErrorKind::AddrInUse {
+                break;
+            }
+        }
+    }
+    Err(StartError::NoFreePort { last, error })
+}
+
+fn random_number(platform: &dyn Platform) -> Result<u64, StartError> {
+    let bytes = platform.random_bytes().map_err(StartError::System)?;
+    Ok(u64::from_le_bytes(*bytes.first_chunk().expect("32 bytes are more than 8")))
+}

@@ -1,0 +1,110 @@
+//! The network of the operating system.
+
+use std::io;
+use std::net::SocketAddr;
+
+use super::interfaces::{self, GuessedEndpoints};
+use super::transport::{Addresses, Connecting, Connection, Listener, Received, Transport};
+use super::udp::{self, Sockets};
+use super::{icmp, tcp};
+use crate::system::BoxFuture;
+
+/// The sockets of a node on this host.
+#[derive(Debug)]
+pub(crate) struct OsTransport {
+    sockets: Sockets,
+    /// None if the user has set the addresses to advertise.
+    guess: Option<GuessedEndpoints>,
+}
+
+impl OsTransport {
+    /// Binds all of `addrs`, or none if one fails.
+    pub(crate) fn bind(addrs: &[SocketAddr]) -> Result<Self, (SocketAddr, io::Error)> {
+        Ok(Self { sockets: Sockets::bind(addrs)?, guess: None })
+    }
+}
+
+impl Transport for OsTransport {
+    fn local_addrs(&self) -> Vec<SocketAddr> {
+        self.sockets.local_addrs()
+    }
+
+    fn readable(&mut self) -> BoxFuture<'_, ()> {
+        // An error shows again when the socket is read.
+        Box::pin(async { _ = self.sockets.readable().await })
+    }
+
+    fn try_receive(&mut self, buffer: &mut [u8]) -> io::Result<Received> {
+        self.sockets.try_receive(buffer)
+    }
+
+    fn end_of_datagram(&mut self) {
+        self.sockets.end_of_datagram();
+    }
+
+    fn send(&mut self, bytes: &[u8], to: SocketAddr) -> bool {
+        self.sockets.send(bytes, to)
+    }
+
+    fn send_probe(&mut self, bytes: &[u8], to: SocketAddr) -> Option<BoxFuture<'static, bool>> {
+        let socket = udp::send_connected(bytes, self.sockets.source_for(to), to).ok()?;
+        Some(Box::pin(async move { udp::is_refused(&socket).await }))
+    }
+
+    fn send_from_new_socket(
+        &mut self,
+        bytes: &[u8],
+        to: SocketAddr,
+    ) -> Option<BoxFuture<'static, Option<Vec<u8>>>> {
+        let socket = udp::send_connected(bytes, self.sockets.source_for(to), to).ok()?;
+        Some(Box::pin(udp::receive_reply(socket)))
+    }
+
+    fn probe_host(&self, member: SocketAddr) -> BoxFuture<'static, bool> {
+        Box::pin(icmp::host_responds(self.sockets.source_for(member), member))
+    }
+
+    fn connect(&self, to: SocketAddr) -> Connecting {
+        let from = self.sockets.source_for(to);
+        Box::pin(async move { Ok(Box::new(tcp::connect(from, to).await?) as Connection) })
+    }
+
+    fn listen(&mut self) -> Vec<(SocketAddr, io::Result<Box<dyn Listener>>)> {
+        let mut listeners = Vec::new();
+        for (addr, listener) in self.sockets.listeners() {
+            listeners.push((addr, listener.map(|listener| Box::new(listener) as _)));
+        }
+        listeners
+    }
+
+    fn advertise(&mut self, wanted: &[SocketAddr]) -> Addresses {
+        let bound = self.sockets.local_addrs();
+        let (endpoints, is_guess) = interfaces::advertised(&bound, wanted);
+        self.guess = is_guess.then(|| GuessedEndpoints::new(bound, endpoints));
+        Addresses { endpoints, is_guess, all: interfaces::addresses() }
+    }
+
+    fn changed_addresses(&mut self) -> Option<Addresses> {
+        let (endpoints, all) = self.guess.as_mut()?.changed()?;
+        Some(Addresses { endpoints, is_guess: true, all })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn advertised_address_of_the_user_ends_the_guess() {
+        let mut transport = OsTransport::bind(&[([0, 0, 0, 0], 0).into()]).expect("a free port");
+        transport.advertise(&[]);
+        assert!(transport.guess.is_some());
+        transport.advertise(&[([192, 0, 2, 1], 4747).into()]);
+        assert!(
+            transport.guess.is_none(),
+            "a new address of the host would replace that of the user"
+        );
+        transport.advertise(&[]);
+        assert!(transport.guess.is_some());
+    }
+}

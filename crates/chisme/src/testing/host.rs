@@ -1,0 +1,153 @@
+//! A simulated host: the clock of a tokio runtime, seeded randomness, and a simulated network.
+
+use std::fmt::Debug;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant, SystemTime};
+
+use rand::rngs::ChaCha8Rng;
+use rand::{RngExt, SeedableRng};
+use tokio::runtime::Handle;
+use tokio::task::AbortHandle;
+
+use crate::net::transport::Transport;
+use crate::platform::{Bound, Platform};
+use crate::seed::{NameService, Resolver, ResolverSettings, SeedError, Target};
+use crate::system::BoxFuture;
+use crate::system::alarm::Alarm;
+use crate::system::thread::NodeThread;
+
+/// The time of day at which each simulation starts, as a Unix time.
+const EPOCH: Duration = Duration::from_secs(1_800_000_000);
+
+/// How long a node takes to start. So the node that is started later is the younger one, and a dropped node has closed
+/// its port before its successor binds it.
+const START_DELAY: Duration = Duration::from_millis(1);
+
+/// A simulated host, for [`Builder::run_on`](crate::Builder::run_on). Clone it to run several nodes there.
+///
+/// It has one IP address, and its name works as a seed. Its nodes run as tasks of the tokio runtime in which it was made.
+#[derive(Clone, Debug)]
+pub struct Host(pub(crate) Arc<dyn Platform>);
+
+/// How a simulated host is connected to its network.
+pub(super) trait Link: Debug + Send + Sync + 'static {
+    /// Returns the address of this host.
+    fn ip(&self) -> IpAddr;
+
+    /// Binds a port of this host. With 0, the network chooses the port.
+    fn bind(&self, port: u16) -> BoxFuture<'_, io::Result<Box<dyn Transport>>>;
+
+    /// Returns the address of the host with this name.
+    fn look_up<'a>(&'a self, host: &'a str) -> BoxFuture<'a, Option<IpAddr>>;
+
+    /// Hands over the task of a node on this host, for a network that ends processes itself.
+    fn adopt(&self, _node: AbortHandle) {}
+}
+
+impl Host {
+    /// Returns a host of a simulation that has run for `elapsed`.
+    pub(super) fn new(link: impl Link, rng_seed: u64, elapsed: Duration) -> Self {
+        // Each host has its own numbers, and other ones after a restart.
+        let ip = match link.ip() {
+            IpAddr::V4(ip) => ip.to_ipv6_mapped(),
+            IpAddr::V6(ip) => ip,
+        };
+        let mut key = [0; 32];
+        key[..8].copy_from_slice(&rng_seed.to_le_bytes());
+        key[8..16].copy_from_slice(&elapsed.as_nanos().to_le_bytes()[..8]);
+        key[16..].copy_from_slice(&ip.octets());
+        Self(Arc::new(Simulated {
+            link: Arc::new(link),
+            runtime: Handle::current(),
+            created: tokio::time::Instant::now().into_std(),
+            created_at: SystemTime::UNIX_EPOCH + EPOCH + elapsed,
+            rng: Mutex::new(ChaCha8Rng::from_seed(key)),
+        }))
+    }
+}
+
+#[derive(Debug)]
+struct Simulated {
+    link: Arc<dyn Link>,
+    runtime: Handle,
+    /// The same moment by both clocks.
+    created: Instant,
+    created_at: SystemTime,
+    rng: Mutex<ChaCha8Rng>,
+}
+
+impl Platform for Simulated {
+    fn spawn(
+        &self,
+        node: BoxFuture<'static, ()>,
+        on_end: Box<dyn Send>,
+    ) -> io::Result<Option<NodeThread>> {
+        let task = self.runtime.spawn(async move {
+            let _on_end = on_end;
+            tokio::time::sleep(START_DELAY).await;
+            node.await;
+        });
+        self.link.adopt(task.abort_handle());
+        Ok(None)
+    }
+
+    /// Work takes no virtual time.
+    fn run_blocking(&self, work: Box<dyn FnOnce() + Send>) -> BoxFuture<'static, ()> {
+        Box::pin(async { work() })
+    }
+
+    fn now(&self) -> Instant {
+        // Under turmoil each host has a clock of its own, and a test may call a handle from anywhere.
+        let _runtime = self.runtime.enter();
+        tokio::time::Instant::now().into_std()
+    }
+
+    fn time_of_day(&self) -> SystemTime {
+        self.created_at + (self.now() - self.created)
+    }
+
+    fn alarm(&self) -> Alarm {
+        Alarm::of_runtime()
+    }
+
+    fn random_bytes(&self) -> io::Result<[u8; 32]> {
+        Ok(self.rng.lock().unwrap_or_else(PoisonError::into_inner).random())
+    }
+
+    fn bind<'a>(&'a self, addrs: &'a [SocketAddr]) -> BoxFuture<'a, Bound> {
+        Box::pin(async move {
+            let own = self.link.ip();
+            for &addr in addrs {
+                if !addr.ip().is_unspecified() && addr.ip() != own {
+                    let why = format!("the only address of this simulated host is {own}");
+                    return Err((addr, io::Error::new(io::ErrorKind::AddrNotAvailable, why)));
+                }
+            }
+            self.link.bind(addrs[0].port()).await.map_err(|error| (addrs[0], error))
+        })
+    }
+
+    fn resolver(&self, _: ResolverSettings) -> Resolver {
+        Resolver::with(Arc::new(HostNames(Arc::clone(&self.link))))
+    }
+}
+
+/// The names of the hosts of a simulation.
+#[derive(Debug)]
+struct HostNames(Arc<dyn Link>);
+
+impl NameService for HostNames {
+    fn addresses<'a>(&'a self, host: &'a str) -> BoxFuture<'a, Result<Vec<IpAddr>, SeedError>> {
+        Box::pin(async {
+            let ip = self.0.look_up(host).await.ok_or(SeedError::NoSuchName)?;
+            Ok(vec![ip])
+        })
+    }
+
+    fn targets<'a>(&'a self, _: &'a str) -> BoxFuture<'a, Result<Vec<Target>, SeedError>> {
+        let why = "a simulated network has no SRV records: use the name of a host";
+        Box::pin(async { Err(SeedError::Other(why.to_owned())) })
+    }
+}

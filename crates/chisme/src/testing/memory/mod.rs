@@ -1,0 +1,124 @@
+//! A network in memory, and its faults. `state` has the hosts and cuts, and `port` connects a node to them.
+
+mod port;
+mod state;
+
+use std::net::IpAddr;
+
+use tokio::time::Instant;
+
+use self::port::MemoryLink;
+use self::state::{Power, SharedState};
+use super::host::Host;
+
+/// A network in memory, for tests with `#[tokio::test(start_paused = true)]`. See the [module](super) for an example.
+///
+/// It carries only the traffic of chisme, with a latency of 1 ms. Clones control the same network. Faults add up, and last
+/// until [`heal`](Self::heal). A fault that names an unknown host, or would do nothing, panics: a typo must not make a
+/// test pass.
+#[derive(Clone, Debug)]
+pub struct Network {
+    state: SharedState,
+    rng_seed: u64,
+    started: Instant,
+}
+
+impl Network {
+    /// Returns a network without hosts. All chance in the run follows from `rng_seed`.
+    pub fn new(rng_seed: u64) -> Self {
+        Self { state: SharedState::new(rng_seed), rng_seed, started: Instant::now() }
+    }
+
+    /// Returns the host with this name, and adds it if it is new. From then on, the name works as a seed.
+    ///
+    /// # Panics
+    /// Panics outside of a tokio runtime.
+    pub fn host(&self, name: &str) -> Host {
+        let mut state = self.state.lock();
+        let ip = state.add_host(name);
+        let host_seed = self.rng_seed ^ state.random();
+        Host::new(MemoryLink { state: self.state.clone(), ip }, host_seed, self.started.elapsed())
+    }
+
+    /// Drops all packets between two groups of hosts, in both directions. Other hosts still reach both groups.
+    ///
+    /// # Panics
+    /// Panics if a group is empty, or if a host is unknown or in both groups.
+    #[track_caller]
+    pub fn partition(&self, one: &[&str], other: &[&str]) {
+        self.partition_oneway(one, other);
+        self.partition_oneway(other, one);
+    }
+
+    /// Drops the packets that the hosts in `from` send to those in `to`.
+    ///
+    /// # Panics
+    /// Panics if a group is empty, or if a host is unknown or in both groups.
+    #[track_caller]
+    pub fn partition_oneway(&self, from: &[&str], to: &[&str]) {
+        assert!(!from.is_empty() && !to.is_empty(), "a partition needs hosts on both sides");
+        for sender in from {
+            assert!(!to.contains(sender), "host {sender:?} is on both sides of the partition");
+            for receiver in to {
+                let link = (self.ip(sender), self.ip(receiver));
+                self.state.lock().cuts.insert(link);
+            }
+        }
+    }
+
+    /// Drops this share of all packets between hosts, from 0.0 to 1.0.
+    ///
+    /// # Panics
+    /// Panics if `share` is out of range.
+    #[track_caller]
+    pub fn loss(&self, share: f64) {
+        assert!((0.0..=1.0).contains(&share), "loss is a share from 0.0 to 1.0, not {share}");
+        self.state.lock().loss = share;
+    }
+
+    /// Ends all partitions and the packet loss. It restarts no node.
+    pub fn heal(&self) {
+        let mut state = self.state.lock();
+        state.cuts.clear();
+        state.loss = 0.0;
+    }
+
+    /// Kills the nodes of a host, as SIGKILL does. The host stays up and refuses their packets, so peers know within
+    /// milliseconds. Start a new node on the host to restart the service.
+    ///
+    /// The handles of the nodes report that they have [stopped](crate::Cluster::stopped). Abort your own tasks yourself.
+    ///
+    /// # Panics
+    /// Panics if no node runs on the host.
+    #[track_caller]
+    pub fn kill(&self, host: &str) {
+        self.end_nodes(host, Power::On);
+    }
+
+    /// Like [`kill`](Self::kill), but the whole host dies, as in a power failure. It is silent until a node starts there
+    /// again, so peers need about 4 s to detect it.
+    ///
+    /// # Panics
+    /// Panics if no node runs on the host.
+    #[track_caller]
+    pub fn crash(&self, host: &str) {
+        self.end_nodes(host, Power::Off);
+    }
+
+    #[track_caller]
+    fn end_nodes(&self, host: &str, power: Power) {
+        let ip = self.ip(host);
+        let nodes = self.state.lock().take_nodes(ip, power);
+        assert!(!nodes.is_empty(), "no node runs on host {host:?}");
+        for node in nodes {
+            node.abort();
+        }
+    }
+
+    #[track_caller]
+    fn ip(&self, host: &str) -> IpAddr {
+        let ip = self.state.lock().look_up(host);
+        let Some(ip) = ip else { panic!("there is no host {host:?}: add it with Network::host") };
+        ip
+    }
+}

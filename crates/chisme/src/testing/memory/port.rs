@@ -1,0 +1,169 @@
+//! The port of a node in a network in memory: datagrams, ICMP errors and lifelines.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use chisme_proto::MAX_DATAGRAM;
+use tokio::io::DuplexStream;
+use tokio::sync::mpsc;
+use tokio::task::AbortHandle;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::state::{Datagram, Destination, Inbox, SharedState};
+use crate::net::transport::{Connecting, Connection, Listener, Received, Transport};
+use crate::system::BoxFuture;
+use crate::testing::host::Link;
+
+/// The time that a packet takes in one direction.
+const LATENCY: Duration = Duration::from_millis(1);
+
+/// The maximum numbers of datagrams and connections that wait at a port. Further ones are dropped.
+const MAX_DATAGRAMS: usize = 1_024;
+const MAX_CONNECTIONS: usize = 128;
+
+#[derive(Debug)]
+pub(super) struct MemoryLink {
+    pub(super) state: SharedState,
+    pub(super) ip: IpAddr,
+}
+
+impl Link for MemoryLink {
+    fn ip(&self) -> IpAddr {
+        self.ip
+    }
+
+    fn bind(&self, port: u16) -> BoxFuture<'_, io::Result<Box<dyn Transport>>> {
+        Box::pin(async move {
+            let (datagram_sender, datagrams) = mpsc::channel(MAX_DATAGRAMS);
+            let (connection_sender, connections) = mpsc::channel(MAX_CONNECTIONS);
+            let inbox = Inbox { datagrams: datagram_sender, connections: connection_sender };
+            let addr = self.state.lock().bind(self.ip, port, inbox)?;
+            let state = self.state.clone();
+            let port = Port { state, addr, datagrams, next: None, connections: Some(connections) };
+            Ok(Box::new(port) as Box<dyn Transport>)
+        })
+    }
+
+    fn look_up<'a>(&'a self, host: &'a str) -> BoxFuture<'a, Option<IpAddr>> {
+        Box::pin(async { self.state.lock().look_up(host) })
+    }
+
+    fn adopt(&self, node: AbortHandle) {
+        self.state.lock().add_node(self.ip, node);
+    }
+}
+
+struct Port {
+    state: SharedState,
+    addr: SocketAddr,
+    datagrams: mpsc::Receiver<Datagram>,
+    /// The first datagram of the queue. It may still be on its way.
+    next: Option<Datagram>,
+    /// None once the node listens.
+    connections: Option<Backlog>,
+}
+
+type Backlog = mpsc::Receiver<(DuplexStream, SocketAddr)>;
+
+impl Port {
+    /// Sends a datagram. Returns whether an ICMP "port unreachable" comes back.
+    fn transmit(&self, bytes: &[u8], to: SocketAddr) -> bool {
+        let mut state = self.state.lock();
+        match state.route(self.addr.ip(), to) {
+            Destination::Port(inbox) => {
+                let arrives = Instant::now() + LATENCY;
+                let datagram = Datagram { from: self.addr, bytes: bytes.to_vec(), arrives };
+                _ = inbox.datagrams.try_send(datagram);
+                false
+            }
+            Destination::ClosedPort => state.carries(to.ip(), self.addr.ip()),
+            Destination::Lost => false,
+        }
+    }
+}
+
+impl Transport for Port {
+    fn local_addrs(&self) -> Vec<SocketAddr> {
+        vec![self.addr]
+    }
+
+    fn readable(&mut self) -> BoxFuture<'_, ()> {
+        Box::pin(async {
+            if self.next.is_none() {
+                self.next = self.datagrams.recv().await;
+            }
+            match &self.next {
+                Some(next) => sleep_until(next.arrives).await,
+                // The node has been killed.
+                None => std::future::pending().await,
+            }
+        })
+    }
+
+    fn try_receive(&mut self, buffer: &mut [u8]) -> io::Result<Received> {
+        if self.next.is_none() {
+            self.next = self.datagrams.try_recv().ok();
+        }
+        let arrived = self.next.take_if(|next| next.arrives <= Instant::now());
+        let Datagram { from, bytes, .. } = arrived.ok_or(io::ErrorKind::WouldBlock)?;
+        buffer[..bytes.len()].copy_from_slice(&bytes);
+        Ok(Received::one(from, bytes.len()))
+    }
+
+    fn send(&mut self, bytes: &[u8], to: SocketAddr) -> bool {
+        self.transmit(bytes, to);
+        true
+    }
+
+    fn send_probe(&mut self, bytes: &[u8], to: SocketAddr) -> Option<BoxFuture<'static, bool>> {
+        Some(after_round_trip(self.transmit(bytes, to)))
+    }
+
+    fn probe_host(&self, member: SocketAddr) -> BoxFuture<'static, bool> {
+        let mut state = self.state.lock();
+        let (here, there) = (self.addr.ip(), member.ip());
+        after_round_trip(state.carries(here, there) && state.carries(there, here))
+    }
+
+    fn connect(&self, to: SocketAddr) -> Connecting {
+        let (state, from) = (self.state.clone(), self.addr);
+        Box::pin(async move {
+            sleep(2 * LATENCY).await;
+            let mut state = state.lock();
+            let Destination::Port(inbox) = state.route(from.ip(), to) else {
+                return Err(io::ErrorKind::ConnectionRefused.into());
+            };
+            // A lifeline carries one datagram and its length.
+            let (ours, theirs) = tokio::io::duplex(2 * MAX_DATAGRAM);
+            let is_answered = state.carries(to.ip(), from.ip());
+            if !is_answered || inbox.connections.try_send((theirs, from)).is_err() {
+                return Err(io::ErrorKind::TimedOut.into());
+            }
+            Ok(Box::new(ours) as Connection)
+        })
+    }
+
+    fn listen(&mut self) -> Vec<(SocketAddr, io::Result<Box<dyn Listener>>)> {
+        match self.connections.take() {
+            Some(backlog) => vec![(self.addr, Ok(Box::new(backlog)))],
+            None => Vec::new(),
+        }
+    }
+}
+
+fn after_round_trip(answer: bool) -> BoxFuture<'static, bool> {
+    Box::pin(async move {
+        sleep(2 * LATENCY).await;
+        answer
+    })
+}
+
+impl Listener for Backlog {
+    fn next(&mut self) -> BoxFuture<'_, io::Result<(Connection, SocketAddr)>> {
+        Box::pin(async {
+            let (stream, from) = self.recv().await.ok_or(io::ErrorKind::NotConnected)?;
+            Ok((Box::new(stream) as Connection, from))
+        })
+    }
+}

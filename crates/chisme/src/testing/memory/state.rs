@@ -1,0 +1,157 @@
+//! The hosts of a network in memory, their open ports, and the faults between them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::ops::RangeInclusive;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use rand::rngs::ChaCha8Rng;
+use rand::{RngExt, SeedableRng};
+use tokio::io::DuplexStream;
+use tokio::sync::mpsc;
+use tokio::task::AbortHandle;
+use tokio::time::Instant;
+
+/// Hosts get their addresses from here on.
+const FIRST_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 1);
+
+/// The ports among which the network chooses (RFC 6335).
+const DYNAMIC_PORTS: RangeInclusive<u16> = 49_152..=65_535;
+
+#[derive(Clone, Debug)]
+pub(super) struct SharedState(Arc<Mutex<State>>);
+
+#[derive(Debug)]
+pub(super) struct State {
+    names: BTreeMap<String, IpAddr>,
+    hosts: BTreeMap<IpAddr, HostState>,
+    /// The directions in which packets are dropped, from and to.
+    pub(super) cuts: BTreeSet<(IpAddr, IpAddr)>,
+    pub(super) loss: f64,
+    rng: ChaCha8Rng,
+}
+
+#[derive(Debug, Default)]
+struct HostState {
+    power: Power,
+    ports: BTreeMap<u16, Inbox>,
+    nodes: Vec<AbortHandle>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Power {
+    #[default]
+    On,
+    Off,
+}
+
+/// The queues of an open port.
+#[derive(Clone, Debug)]
+pub(super) struct Inbox {
+    pub(super) datagrams: mpsc::Sender<Datagram>,
+    pub(super) connections: mpsc::Sender<(DuplexStream, SocketAddr)>,
+}
+
+#[derive(Debug)]
+pub(super) struct Datagram {
+    pub(super) from: SocketAddr,
+    pub(super) bytes: Vec<u8>,
+    pub(super) arrives: Instant,
+}
+
+/// Where a packet ends.
+pub(super) enum Destination {
+    Port(Inbox),
+    /// The host is up, and no process has the port.
+    ClosedPort,
+    Lost,
+}
+
+impl SharedState {
+    pub(super) fn new(rng_seed: u64) -> Self {
+        Self(Arc::new(Mutex::new(State {
+            names: BTreeMap::new(),
+            hosts: BTreeMap::new(),
+            cuts: BTreeSet::new(),
+            loss: 0.0,
+            rng: ChaCha8Rng::seed_from_u64(rng_seed),
+        })))
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl State {
+    /// Returns the address of a host, which is added if it is new.
+    pub(super) fn add_host(&mut self, name: &str) -> IpAddr {
+        let count = u32::try_from(self.names.len()).expect("each host takes memory");
+        let next = Ipv4Addr::from_bits(FIRST_ADDRESS.to_bits() + count);
+        let ip = *self.names.entry(name.to_owned()).or_insert(next.into());
+        self.hosts.entry(ip).or_default();
+        ip
+    }
+
+    pub(super) fn look_up(&self, name: &str) -> Option<IpAddr> {
+        self.names.get(name).copied()
+    }
+
+    pub(super) fn random(&mut self) -> u64 {
+        self.rng.random()
+    }
+
+    pub(super) fn add_node(&mut self, ip: IpAddr, node: AbortHandle) {
+        let host = self.host(ip);
+        host.power = Power::On;
+        host.nodes.retain(|node| !node.is_finished());
+        host.nodes.push(node);
+    }
+
+    /// Closes all ports of a host, and returns its running nodes.
+    pub(super) fn take_nodes(&mut self, ip: IpAddr, power: Power) -> Vec<AbortHandle> {
+        let host = self.host(ip);
+        host.power = power;
+        host.ports.clear();
+        host.nodes.retain(|node| !node.is_finished());
+        std::mem::take(&mut host.nodes)
+    }
+
+    /// Opens a port, or any free one for 0. It closes when the receiver of its datagrams is dropped.
+    pub(super) fn bind(&mut self, ip: IpAddr, port: u16, inbox: Inbox) -> io::Result<SocketAddr> {
+        let ports = &mut self.host(ip).ports;
+        ports.retain(|_, inbox| !inbox.datagrams.is_closed());
+        let mut candidates = if port == 0 { DYNAMIC_PORTS } else { port..=port };
+        let port = candidates.find(|port| !ports.contains_key(port));
+        let port = port.ok_or(io::ErrorKind::AddrInUse)?;
+        ports.insert(port, inbox);
+        Ok(SocketAddr::new(ip, port))
+    }
+
+    /// Sends one packet through the faults of the network.
+    pub(super) fn route(&mut self, from: IpAddr, to: SocketAddr) -> Destination {
+        if !self.carries(from, to.ip()) {
+            return Destination::Lost;
+        }
+        match self.host(to.ip()).ports.get(&to.port()) {
+            Some(inbox) if !inbox.datagrams.is_closed() => Destination::Port(inbox.clone()),
+            _ => Destination::ClosedPort,
+        }
+    }
+
+    /// Returns whether one packet reaches a host.
+    pub(super) fn carries(&mut self, from: IpAddr, to: IpAddr) -> bool {
+        if self.hosts.get(&to).is_none_or(|host| host.power == Power::Off) {
+            return false;
+        }
+        if from == to {
+            return true;
+        }
+        !self.cuts.contains(&(from, to)) && !self.rng.random_bool(self.loss)
+    }
+
+    fn host(&mut self, ip: IpAddr) -> &mut HostState {
+        self.hosts.get_mut(&ip).expect("hosts are never removed")
+    }
+}

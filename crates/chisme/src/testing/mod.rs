@@ -1,0 +1,61 @@
+//! Runs your real service under simulated partitions, in virtual time. The same seed gives the same run.
+//!
+//! [`Builder::run_on`](crate::Builder::run_on) puts a node on a simulated [`Host`]. Everything else stays as in production:
+//! the same [`Cluster`](crate::Cluster), the same code behind it, and the same bytes on the network.
+//!
+//! | your service | use | faults |
+//! |---|---|---|
+//! | has no sockets of its own | a [`Network`] in memory, in `#[tokio::test(start_paused = true)]` | partitions, one-way cuts, loss, killed processes, dead hosts |
+//! | makes TCP, HTTP or gRPC calls | `Host::turmoil`, with the feature `turmoil` | those of [turmoil](https://docs.rs/turmoil), for the node and for your calls alike |
+//!
+//! ```
+//! use std::time::Duration;
+//!
+//! use chisme::Cluster;
+//! use chisme::testing::{self, Network};
+//! use tokio::time::sleep;
+//!
+//! # #[tokio::main(flavor = "current_thread", start_paused = true)]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let network = Network::new(42);
+//! let mut nodes = Vec::new();
+//! for host in ["a", "b", "c", "d", "e"] {
+//!     let builder = Cluster::builder(&format!("web@{host}")).cookie(testing::cookie()).seed("a");
+//!     nodes.push(builder.run_on(network.host(host)).start().await?);
+//! }
+//! nodes[0].wait_for_members(5, Duration::from_secs(5)).await?;
+//!
+//! network.partition(&["a", "b"], &["c", "d", "e"]);
+//! sleep(Duration::from_secs(15)).await;
+//! assert_eq!(nodes[0].members().len(), 2);
+//!
+//! network.heal();
+//! nodes[0].wait_for_members(5, Duration::from_secs(15)).await?;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! # Runs that repeat
+//!
+//! The node's datagrams, events and sessions follow from the seed, and so do the order of
+//! [`instances`](crate::Cluster::instances) and the choices of [`select::weighted`](crate::select::weighted). Your own code
+//! must not add chance:
+//!
+//! - Use one thread, as `#[tokio::test]` and turmoil do, and [`cookie`] instead of `Cookie::random()`.
+//! - Write `biased;` in `tokio::select!`, which otherwise polls its branches in random order.
+//! - Do not depend on the order of a `HashMap`, or on the order in which `tokio::sync::watch` wakes several tasks.
+//! - Read the time from `tokio::time::Instant`. For simulated nodes, the time of day starts at 2027-01-15 08:00 UTC.
+
+mod host;
+mod memory;
+#[cfg(feature = "turmoil")]
+mod turmoil_host;
+
+use chisme_proto::Cookie;
+pub use host::Host;
+pub use memory::Network;
+
+/// Returns the same cookie in each run. It is public knowledge, so use it only in tests.
+pub fn cookie() -> Cookie {
+    Cookie::new(&"7e57".repeat(16)).expect("64 hexadecimal digits are a cookie")
+}

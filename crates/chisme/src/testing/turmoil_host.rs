@@ -1,0 +1,105 @@
+//! A host of turmoil. Its network has no ICMP, so the node opens no lifelines.
+
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+
+use turmoil::net::{UdpSocket, lookup_host};
+
+use super::host::{Host, Link};
+use crate::net::transport::{Received, Transport};
+use crate::system::BoxFuture;
+
+impl Host {
+    /// Returns the turmoil host on which this code runs. `name` is the name that you gave to `Sim::host` or `Sim::client`.
+    /// Pass the same `rng_seed` as to turmoil's builder, and the run repeats.
+    ///
+    /// The node finds its seeds by turmoil's host names, and obeys its partitions, holds and crashes. turmoil has no ICMP, so
+    /// a crash looks like a dead host, and takes about 4 s to detect. Its default latency of up to 100 ms works.
+    ///
+    /// ```
+    /// use std::time::Duration;
+    ///
+    /// use chisme::Cluster;
+    /// use chisme::testing::{self, Host};
+    ///
+    /// async fn start(host: &str) -> turmoil::Result<Cluster> {
+    ///     let builder = Cluster::builder(&format!("web@{host}")).cookie(testing::cookie()).seed("a");
+    ///     Ok(builder.run_on(Host::turmoil(host, 42)).start().await?)
+    /// }
+    ///
+    /// let mut sim = turmoil::Builder::new().rng_seed(42).simulation_duration(Duration::from_secs(60)).build();
+    /// sim.host("a", || async {
+    ///     start("a").await?.stopped().await;
+    ///     Ok(())
+    /// });
+    /// sim.client("b", async {
+    ///     let cluster = start("b").await?;
+    ///     cluster.wait_for_members(2, Duration::from_secs(5)).await?;
+    ///     turmoil::partition("a", "b");
+    ///     tokio::time::sleep(Duration::from_secs(20)).await;
+    ///     assert_eq!(cluster.members().len(), 1);
+    ///     Ok(())
+    /// });
+    /// sim.run().unwrap();
+    /// ```
+    ///
+    /// # Panics
+    /// Panics outside of a turmoil host.
+    #[cfg_attr(docsrs, doc(cfg(feature = "turmoil")))]
+    pub fn turmoil(name: &str, rng_seed: u64) -> Self {
+        let elapsed = turmoil::sim_elapsed().expect("call Host::turmoil inside a host of turmoil");
+        Self::new(TurmoilLink(turmoil::lookup(name)), rng_seed, elapsed)
+    }
+}
+
+#[derive(Debug)]
+struct TurmoilLink(IpAddr);
+
+impl Link for TurmoilLink {
+    fn ip(&self) -> IpAddr {
+        self.0
+    }
+
+    fn bind(&self, port: u16) -> BoxFuture<'_, io::Result<Box<dyn Transport>>> {
+        Box::pin(async move {
+            let any: IpAddr = match self.0 {
+                IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
+                IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
+            };
+            let udp = UdpSocket::bind((any, port)).await?;
+            let addr = SocketAddr::new(self.0, udp.local_addr()?.port());
+            Ok(Box::new(TurmoilSocket { udp, addr }) as Box<dyn Transport>)
+        })
+    }
+
+    fn look_up<'a>(&'a self, host: &'a str) -> BoxFuture<'a, Option<IpAddr>> {
+        Box::pin(async move {
+            let addr = lookup_host((host, 0)).await.ok()?.next()?;
+            Some(addr.ip())
+        })
+    }
+}
+
+struct TurmoilSocket {
+    udp: UdpSocket,
+    addr: SocketAddr,
+}
+
+impl Transport for TurmoilSocket {
+    fn local_addrs(&self) -> Vec<SocketAddr> {
+        vec![self.addr]
+    }
+
+    fn readable(&mut self) -> BoxFuture<'_, ()> {
+        Box::pin(async { _ = self.udp.readable().await })
+    }
+
+    fn try_receive(&mut self, buffer: &mut [u8]) -> io::Result<Received> {
+        let (len, from) = self.udp.try_recv_from(buffer)?;
+        Ok(Received::one(from, len))
+    }
+
+    fn send(&mut self, bytes: &[u8], to: SocketAddr) -> bool {
+        self.udp.try_send_to(bytes, to).is_ok()
+    }
+}

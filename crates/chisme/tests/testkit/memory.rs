@@ -1,0 +1,174 @@
+//! The network in memory: each fault does what it says, and runs repeat.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use chisme::testing::Network;
+use chisme::{Cluster, DownReason, Event, Service, StartError, StopReason, select};
+use chisme_sim::{millis, secs};
+use tokio::time::{Instant, sleep};
+
+use crate::{HOSTS, node, view};
+
+async fn formed(network: &Network) -> Vec<Cluster> {
+    let mut nodes = Vec::new();
+    for name in HOSTS {
+        let builder = node(name, network.host(name)).service(Service::new("web", 80));
+        nodes.push(builder.start().await.expect("it starts"));
+    }
+    // Lifelines open after some seconds.
+    sleep(secs(10)).await;
+    assert_eq!(views(&nodes), ["abcde"; 5]);
+    nodes
+}
+
+fn views(nodes: &[Cluster]) -> Vec<String> {
+    nodes.iter().map(view).collect()
+}
+
+/// Returns why the next member goes down, and after what time.
+async fn next_down(cluster: &Cluster) -> (DownReason, Duration) {
+    let since = Instant::now();
+    let mut events = cluster.events();
+    loop {
+        let event = tokio::time::timeout(secs(60), events.next()).await.expect("in time");
+        if let Some(Event::Down(member)) = event {
+            return (member.down_cause.expect("it has one").reason, since.elapsed());
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn partition_splits_the_cluster_until_it_heals() {
+    let network = Network::new(1);
+    let nodes = formed(&network).await;
+    network.partition(&["a", "b"], &["c", "d", "e"]);
+    sleep(secs(15)).await;
+    assert_eq!(views(&nodes), ["ab", "ab", "cde", "cde", "cde"]);
+    network.heal();
+    sleep(secs(15)).await;
+    assert_eq!(views(&nodes), ["abcde"; 5]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_way_cut_leaves_the_other_direction_open() {
+    let network = Network::new(2);
+    let nodes = formed(&network).await;
+    network.partition_oneway(&["e"], &["a", "b", "c", "d"]);
+    let mut messages = nodes[4].subscribe("news");
+    nodes[0].publish("news", "hello").await.expect("others confirm it");
+    assert!(matches!(messages.next().await, Some(chisme::Received::Message(_))));
+    sleep(secs(15)).await;
+    assert_eq!(view(&nodes[0]), "abcd");
+}
+
+#[tokio::test(start_paused = true)]
+async fn loss_drops_packets_until_it_heals() {
+    let network = Network::new(3);
+    let nodes = formed(&network).await;
+    network.loss(1.0);
+    assert!(nodes[0].ping("web@b").await.is_err());
+    network.heal();
+    assert_eq!(nodes[0].ping("web@b").await.expect("it answers"), millis(2));
+}
+
+#[tokio::test(start_paused = true)]
+async fn killed_process_is_known_at_once_and_dead_host_after_seconds() {
+    let network = Network::new(4);
+    let nodes = formed(&network).await;
+    network.kill("e");
+    let (reason, after) = next_down(&nodes[0]).await;
+    assert!(reason == DownReason::ProcessExited && after < millis(100), "{reason} {after:?}");
+    assert_eq!(nodes[4].stopped().await, StopReason::Crashed);
+    assert!(nodes[4].instances("web").iter().all(|one| !one.member.is_local));
+
+    network.crash("d");
+    let (reason, after) = next_down(&nodes[0]).await;
+    assert!(reason == DownReason::NoResponse && after > secs(2), "{reason} {after:?}");
+
+    let mut restarted = Vec::new();
+    for name in ["d", "e"] {
+        restarted.push(node(name, network.host(name)).start().await.expect("the port is free"));
+    }
+    nodes[0].wait_for_members(5, secs(5)).await.expect("both are back");
+}
+
+#[tokio::test(start_paused = true)]
+async fn ports_behave_as_on_a_real_host() {
+    let host = Network::new(5).host("a");
+    let at = |addr: &str| node("a", host.clone()).bind(addr.parse().expect("an address")).start();
+    let first = at("0.0.0.0:5000").await.expect("it is free");
+    assert!(matches!(at("0.0.0.0:5000").await, Err(StartError::Bind { .. })));
+    assert!(matches!(at("192.0.2.1:5001").await, Err(StartError::Bind { .. })));
+    drop(first);
+    at("0.0.0.0:5000").await.expect("it is free again");
+}
+
+#[tokio::test(start_paused = true)]
+async fn keys_rotate_in_virtual_time() {
+    let nodes = formed(&Network::new(6)).await;
+    let cookie = chisme::Cookie::new(&"5a".repeat(32)).expect("valid");
+    let (key, _) = nodes[0].keys().add(cookie).await.expect("it is new");
+    for member in nodes[0].keys().use_only(key).await.expect("all accept it") {
+        assert_eq!(member.report.expect("it answers").keys, [key]);
+    }
+}
+
+#[tokio::test]
+async fn fault_that_would_do_nothing_panics() {
+    let faults: [fn(&Network); 5] = [
+        |network| network.partition(&["a"], &["typo"]),
+        |network| network.partition(&["a", "b"], &[]),
+        |network| network.partition(&["a", "b"], &["b"]),
+        |network| network.kill("a"),
+        |network| network.loss(20.0),
+    ];
+    for (number, fault) in faults.into_iter().enumerate() {
+        let network = Network::new(0);
+        _ = (network.host("a"), network.host("b"));
+        let result = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| fault(&network)));
+        assert!(result.is_err(), "fault {number}");
+    }
+}
+
+/// Returns all that several tasks on each node see and choose, under loss and a partition.
+fn history(seed: u64) -> Vec<String> {
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    let runtime = runtime.enable_time().start_paused(true).build().expect("a runtime");
+    let lines = Arc::new(Mutex::new(Vec::new()));
+    runtime.block_on(async {
+        let network = Network::new(seed);
+        let nodes = formed(&network).await;
+        for cluster in &nodes {
+            for task in 0..4 {
+                tokio::spawn(record_choices(cluster.clone(), task, Arc::clone(&lines)));
+            }
+        }
+        network.loss(0.2);
+        network.partition(&["a"], &["b", "c", "d", "e"]);
+        sleep(secs(20)).await;
+        network.heal();
+        sleep(secs(20)).await;
+    });
+    lines.lock().expect("no task panics").clone()
+}
+
+async fn record_choices(cluster: Cluster, task: usize, lines: Arc<Mutex<Vec<String>>>) {
+    let since = Instant::now();
+    let mut watch = cluster.watch("web");
+    while let Some(instances) = watch.next().await {
+        let chosen = select::weighted(&instances).map(|one| one.member.session);
+        let order: Vec<_> =
+            cluster.instances("web").into_iter().map(|one| one.member.name).collect();
+        let line = format!("{:?} {} {task} {chosen:?} {order:?}", since.elapsed(), cluster.name());
+        lines.lock().expect("no task panics").push(line);
+    }
+}
+
+#[test]
+fn same_seed_gives_the_same_run() {
+    let first = history(7);
+    assert!(first.len() > 60, "{first:#?}");
+    assert_eq!(first, history(7));
+    assert_ne!(first, history(8));
+}
