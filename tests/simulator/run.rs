@@ -27,7 +27,7 @@ fn baseline_is_compared_but_never_fails() {
     let place = ScenarioDir::with(&format!("{SPLIT}\n[expect]\nfalse_downs = 0\n"));
     let both = ["run", "split", "--seeds", "1..2", "--baseline"];
     let table = place.sim(&both).expect_success();
-    let rows: Vec<&str> = table.lines().filter(|line| line.contains("split")).collect();
+    let rows: Vec<&str> = table.lines().filter(|line| line.starts_with("split  ")).collect();
     assert!(rows.len() == 1 && rows[0].contains(" s ("), "{table}");
     assert!(table.contains("In brackets: foca alone"), "{table}");
     let json = place.sim(&[&both[..], &["--json"]].concat()).expect_success();

@@ -39,7 +39,9 @@ impl Health {
             last_heard: reach.last_heard.map(|at| now.saturating_since(at)),
             alive: snapshot.alive(),
             suspected: snapshot.live() - snapshot.alive(),
-            down: departed.filter(|member| member.state == MemberState::Down).count(),
+            down: departed
+                .filter(|member| !member.is_local && member.state == MemberState::Down)
+                .count(),
             state: reach.state,
             is_refused: reach.is_refused,
         }

@@ -31,6 +31,7 @@ impl Snapshot {
     }
 
     /// Adds a member, or replaces what was known of the member of this name.
+    #[doc(hidden)]
     pub fn set(&mut self, member: Member) {
         let member = Member { is_local: member.name == self.local.name, ..member };
         if member.is_local {
@@ -49,6 +50,7 @@ impl Snapshot {
     }
 
     /// Removes another member, of which nothing is known any more.
+    #[doc(hidden)]
     pub fn remove(&mut self, name: &NodeName) {
         if *name != self.local.name {
             remove(&mut self.members, name);
@@ -72,6 +74,7 @@ impl Snapshot {
     }
 
     /// Returns the members that are down or have left, sorted by name. The node forgets them after some time.
+    /// This node is among them once it has begun to leave or has stopped.
     pub fn departed(&self) -> &[Member] {
         &self.departed
     }
@@ -82,12 +85,12 @@ impl Snapshot {
         self.members.get(at)
     }
 
-    /// Returns how many members are up, including this node. Suspected ones count.
+    /// Returns how many members are up, including this node while it runs. Suspected ones count.
     pub fn live(&self) -> usize {
         self.members.len()
     }
 
-    /// Returns how many members are up and not suspected, including this node.
+    /// Returns how many members are up and not suspected, including this node while it runs.
     pub fn alive(&self) -> usize {
         self.members.iter().filter(|member| member.state == MemberState::Alive).count()
     }

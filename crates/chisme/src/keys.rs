@@ -1,6 +1,6 @@
 //! Key rotation: replaces the cookie of a running cluster without downtime. Start at [`Keys`].
 
-pub use chisme_proto::{KeyId, KeyReport, MAX_ACCEPTED_KEYS, MemberKeys};
+pub use chisme_proto::{KeyId, KeyReport, MAX_ACCEPTED_KEYS, MemberKeys, ParseKeyIdError};
 
 pub use crate::cluster::keys::{KeyError, Keys};
 pub use crate::view::status::KeyUse;

@@ -41,7 +41,8 @@ pub(crate) trait Platform: Debug + Send + Sync {
     /// Returns a timer. Call it in the task of the node.
     fn alarm(&self) -> Alarm;
 
-    fn random_bytes(&self) -> io::Result<[u8; 32]>;
+    /// Returns random bytes for the node with this name.
+    fn random_bytes(&self, node: &str) -> io::Result<[u8; 32]>;
 
     /// Binds all of `addrs`, or none if one fails. Call it in the task of the node.
     fn bind<'a>(&'a self, addrs: &'a [SocketAddr]) -> BoxFuture<'a, Bound>;
@@ -106,7 +107,7 @@ impl Platform for OperatingSystem {
         Alarm::new()
     }
 
-    fn random_bytes(&self) -> io::Result<[u8; 32]> {
+    fn random_bytes(&self, _: &str) -> io::Result<[u8; 32]> {
         let mut bytes = [0; 32];
         let filled = rand::rngs::SysRng.try_fill_bytes(&mut bytes);
         filled.map_err(|error| io::Error::other(format!("no random numbers: {error}")))?;

@@ -33,8 +33,8 @@ PARTITION = Quote(
 )
 REASONS = Quote(
     Guide.LIBRARY,
-    "It comes when the node joins, is cut off, returns or was frozen, when a member is down or"
-    " comes back,",
+    "It comes when the node joins, is cut off, returns, was frozen or takes a new session,"
+    " when a member is down or comes back,",
 )
 
 

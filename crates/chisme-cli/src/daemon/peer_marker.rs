@@ -7,7 +7,7 @@ use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use chisme::{Cluster, NodeState};
+use chisme::{Cluster, MemberState, NodeState, Snapshot};
 
 /// How often a node that is joining is checked. Its state may change without an event.
 const JOINING_CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -26,11 +26,10 @@ impl PeerMarker {
     pub(super) async fn follow(mut self, cluster: Cluster) {
         let mut events = cluster.events();
         loop {
-            let health = cluster.health();
-            let is_joining = health.state == NodeState::Joining;
+            let snapshot = cluster.snapshot();
+            let is_joining = cluster.health().state == NodeState::Joining;
             if !is_joining {
-                // A member that is down may only be unreachable, and will look for this node.
-                self.set(health.alive + health.suspected + health.down > 1);
+                self.set(has_peers(&snapshot));
             }
             tokio::select! {
                 event = events.next() => if event.is_none() {
@@ -52,5 +51,27 @@ impl PeerMarker {
         {
             tracing::warn!("cannot update {}: {error}", self.path.display());
         }
+    }
+}
+
+/// A member that is down may only be unreachable, and will look for this node.
+fn has_peers(snapshot: &Snapshot) -> bool {
+    let mut all = snapshot.members().iter().chain(snapshot.departed());
+    all.any(|member| !member.is_local && member.state != MemberState::Left)
+}
+
+#[cfg(test)]
+mod tests {
+    use chisme::Member;
+
+    use super::*;
+
+    #[test]
+    fn node_that_has_left_still_had_peers() {
+        let [mut local, mut peer] = ["a@h", "b@h"].map(|name| Member::started(name, 1));
+        local.state = MemberState::Left;
+        assert!(has_peers(&Snapshot::new(local.clone(), [peer.clone()])));
+        peer.state = MemberState::Left;
+        assert!(!has_peers(&Snapshot::new(local, [peer])));
     }
 }

@@ -1,5 +1,6 @@
 //! Limits the size of a request body, and the time for receiving and answering a request.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use axum::body::{Body, to_bytes};
@@ -34,11 +35,40 @@ pub(crate) async fn limit_request(request: Request, next: Next) -> Response {
         Err(_) => return problem(StatusCode::REQUEST_TIMEOUT, "half a request"),
     };
     let answer = next.run(Request::from_parts(parts, Body::from(body)));
-    match timeout(RESPONSE_TIMEOUT, answer).await {
-        Ok(response) => response,
-        Err(_) => {
+    match within_run_time(RESPONSE_TIMEOUT, answer).await {
+        Some(response) => response,
+        None => {
             let error = format!("the agent found no answer within {RESPONSE_TIMEOUT:?}");
             problem(StatusCode::GATEWAY_TIMEOUT, error)
         }
+    }
+}
+
+/// Like `timeout`, but a freeze of the process counts as one second. Otherwise a request would fail when the process
+/// continues, although its answer is about to come, and the client would not learn whether its message was sent.
+async fn within_run_time<T>(limit: Duration, work: impl Future<Output = T>) -> Option<T> {
+    let mut work = pin!(work);
+    for _ in 0..limit.as_secs() {
+        if let Ok(result) = timeout(Duration::from_secs(1), &mut work).await {
+            return Some(result);
+        }
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::{advance, sleep};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn freeze_does_not_use_up_the_timeout() {
+        let frozen = async {
+            advance(Duration::from_secs(70)).await;
+            sleep(Duration::from_secs(5)).await;
+        };
+        assert_eq!(within_run_time(RESPONSE_TIMEOUT, frozen).await, Some(()));
+        assert_eq!(within_run_time(RESPONSE_TIMEOUT, sleep(2 * RESPONSE_TIMEOUT)).await, None);
     }
 }

@@ -44,6 +44,7 @@ impl Record {
     ///
     /// # Errors
     /// [`RecordError`] if the change asks for what is not there, or its result breaks a limit.
+    #[doc(hidden)]
     pub fn edited(&self, edit: RecordEdit) -> Result<Self, RecordError> {
         let mut record = self.clone();
         record.edit(edit)?;

@@ -133,6 +133,11 @@ impl Faults {
         self.all[id.number].effects
     }
 
+    /// Returns the links that the fault with this number cuts. There are none unless it is a `cut`.
+    pub(crate) fn cut_links(&self, number: usize) -> Vec<Scope> {
+        self.all[number].cut_links()
+    }
+
     /// Ends the faults that have begun and block links.
     pub(crate) fn end_cuts(&mut self, world: &mut World) {
         for number in 0..self.all.len() {

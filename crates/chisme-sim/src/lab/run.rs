@@ -18,7 +18,7 @@ use super::topology;
 use crate::conditions::{Link, Setting};
 use crate::faults::{FaultSpan, needs_recordings};
 use crate::observers::{
-    DownsByFault, Rules, TrafficMeter, UsageLimits, Window, check_all_queues, views,
+    DownsByFault, Effect, Rules, TrafficMeter, UsageLimits, Window, check_all_queues, views,
 };
 use crate::scenario::{CONVERGED, DetectorMode, Fault, Group, QUIET, Scenario, ScenarioError};
 use crate::secs;
@@ -230,17 +230,30 @@ fn start_all(cluster: &mut Simulation, scenario: &Scenario) {
 fn watch_downs(cluster: &mut Simulation) {
     let start = cluster.now();
     let mut windows = Vec::new();
-    for span in cluster.faults.spans(start) {
-        // These are load, and not faults.
-        if !matches!(span.fault, Fault::Record { .. } | Fault::Message { .. }) {
-            windows.push(window(&span, start));
-        }
+    for (number, span) in cluster.faults.spans(start).iter().enumerate() {
+        let effect = match span.fault {
+            // These are load, and not faults.
+            Fault::Record { .. } | Fault::Message { .. } => continue,
+            Fault::Crash(_)
+            | Fault::Kill(_)
+            | Fault::Restart { .. }
+            | Fault::ReuseAddress(_)
+            | Fault::Leave { .. }
+            | Fault::RollingRestart { .. } => Effect::EndsProcesses,
+            Fault::Cut(_) => Effect::Cuts(cluster.faults.cut_links(number)),
+            Fault::Freeze(_) | Fault::Pause(_) | Fault::Stall(_) | Fault::DuplicateName(_) => {
+                Effect::StopsNodes
+            }
+            fault if fault.blocks_links() => Effect::StopsNodes,
+            _ => Effect::Disturbs,
+        };
+        windows.push(window(span, effect, start));
     }
     let downs: &mut DownsByFault = cluster.world.observer_mut().expect("it observes each run");
     downs.watch(windows, &cluster.faults.zones);
 }
 
-fn window(span: &FaultSpan<'_>, start: Instant) -> Window {
+fn window(span: &FaultSpan<'_>, effect: Effect, start: Instant) -> Window {
     let names = span.fault.groups();
     let mut groups = BTreeMap::new();
     for (place, members) in span.groups.iter().enumerate() {
@@ -253,7 +266,7 @@ fn window(span: &FaultSpan<'_>, start: Instant) -> Window {
         name: span.fault.to_string(),
         from: start + span.from,
         to: span.to.map(|to| start + to),
-        is_partition: matches!(span.fault, Fault::Cut(_)),
+        effect,
         group_names: names.iter().map(ToString::to_string).collect(),
         groups,
     }

@@ -111,7 +111,7 @@ const OUTSIDE: [&str; 2] = [
 
 /// Faults of processes, and whether the processes work badly for a while, which may cause false downs.
 const PROCESSES: [(&str, bool); 13] = [
-    ("crash = 'NODES'<return>", false),
+    ("kill = 'NODES'<return>", false),
     ("crash = 'NODES'<return>", false),
     ("restart = { nodes = 'NODES', new_address = <true|false><clock> }", false),
     ("leave = { nodes = 'NODES', every = '<500..8000ms>' }", false),
@@ -406,7 +406,7 @@ mod tests {
             assert!(ranges.faults.contains(&drawn.faults.len()));
             for timed in &drawn.faults {
                 assert!(timed.at <= ranges.begin_within, "{timed:?}");
-                if matches!(timed.fault, Fault::Freeze(_) | Fault::Crash(_)) {
+                if matches!(timed.fault, Fault::Freeze(_) | Fault::Crash(_) | Fault::Kill(_)) {
                     assert!(timed.lasts.is_none_or(|lasts| lasts <= ranges.last_at_most));
                 }
             }

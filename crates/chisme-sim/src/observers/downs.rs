@@ -5,18 +5,48 @@ use std::collections::BTreeMap;
 use chisme_proto::{DownReason, Event, Instant, NameHash};
 
 use super::figures::{Detection, FaultDowns, Figures};
-use crate::world::{FastMap, GRACE, Observer, World};
+use crate::world::{FastMap, GRACE, Observer, ProcessState, Scope, World};
 
 /// A fault, as far as Downs are attributed to it.
 pub(crate) struct Window {
     pub(crate) name: String,
     pub(crate) from: Instant,
     pub(crate) to: Option<Instant>,
-    /// Whether the Downs between its groups are detections, as those after a crash are.
-    pub(crate) is_partition: bool,
-    /// The names of its groups, and the group of each machine that is in one.
+    pub(crate) effect: Effect,
+    /// The names of its groups, and the group of each machine that is in one. `all` and `rest` are left out.
     pub(crate) group_names: Vec<String>,
     pub(crate) groups: BTreeMap<usize, usize>,
+}
+
+/// What a fault does.
+pub(crate) enum Effect {
+    EndsProcesses,
+    /// It drops all datagrams on these links.
+    Cuts(Vec<Scope>),
+    /// Its nodes do not answer, although they run.
+    StopsNodes,
+    /// Anything milder, such as loss.
+    Disturbs,
+}
+
+/// How well a fault explains a Down, from worst to best.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Fit {
+    HasJustEnded,
+    IsActive,
+    /// It affects the subject or the observer.
+    HitsOne,
+    StopsOne,
+    SeparatesBoth,
+    EndedSubject,
+}
+
+struct Down {
+    subject: usize,
+    observer: usize,
+    at: Instant,
+    /// When the process of the subject has ended. None if it runs.
+    ended: Option<Instant>,
 }
 
 /// Counts the Downs of a run by fault.
@@ -26,6 +56,8 @@ pub(crate) struct DownsByFault {
     windows: Vec<Window>,
     /// The first machine with each name.
     machines: FastMap<NameHash, usize>,
+    /// When the last process of each machine has ended.
+    ends: BTreeMap<usize, Instant>,
     /// Machine `i` is in zone `zones[i % zones.len()]`.
     zones: Vec<String>,
     /// By window, subject, observer and reason.
@@ -65,23 +97,56 @@ impl Observer for DownsByFault {
     fn event(&mut self, world: &World, observer: usize, event: &Event) {
         let Event::Down(member) = event else { return };
         let Some(&subject) = self.machines.get(&NameHash::of(&member.name)) else { return };
-        let Some(place) = self.window_of(subject, observer, world.now) else { return };
+        let process = world.hosts[subject].process.as_ref();
+        let is_running = process.is_some_and(|process| process.node.session() == member.session);
+        let ended = if is_running { None } else { self.ends.get(&subject).copied() };
+        let down = Down { subject, observer, at: world.now, ended };
+        let Some((fit, place)) = self.best_window(&down) else { return };
         let window = &self.windows[place];
         let seconds = (world.now - window.from).as_secs_f64();
         let reason =
             member.down_cause.as_ref().map_or(DownReason::NoResponse, |cause| cause.reason);
         let key = (place, self.side(window, subject), self.side(window, observer), reason.as_str());
         Tally::add(&mut self.tallies, key, seconds);
-
-        let is_across = window.groups.get(&subject) != window.groups.get(&observer);
-        let is_active = window.to.is_none_or(|to| world.now <= to);
-        // The Down of a process that has ended counts from that end.
-        let process = world.hosts[subject].process.as_ref();
-        let is_running = process.is_some_and(|process| process.node.session() == member.session);
-        if window.is_partition && is_across && is_active && is_running {
+        // `invariants` measures the detection of a process that has ended.
+        if fit == Fit::SeparatesBoth && is_running {
             self.detections.push(Detection::new(observer, subject, seconds));
             Tally::add(&mut self.detected, (place, subject), seconds);
         }
+    }
+
+    fn ends(&mut self, world: &World, machine: usize, _: ProcessState) {
+        self.ends.insert(machine, world.now);
+    }
+}
+
+impl Window {
+    /// Returns how well this fault explains a Down. None if it cannot.
+    fn fit(&self, down: &Down) -> Option<Fit> {
+        let hits_subject = self.groups.contains_key(&down.subject) || self.groups.is_empty();
+        if let Effect::EndsProcesses = self.effect {
+            let has_ended_since = down.ended.is_some_and(|ended| ended >= self.from);
+            return (hits_subject && has_ended_since).then_some(Fit::EndedSubject);
+        }
+        if down.at < self.from {
+            return None;
+        }
+        if let Some(to) = self.to.filter(|to| down.at > *to) {
+            return (down.at <= to + GRACE).then_some(Fit::HasJustEnded);
+        }
+        let hits_either = hits_subject || self.groups.contains_key(&down.observer);
+        Some(match &self.effect {
+            Effect::Cuts(links) if links.iter().any(|cut| down.crosses(cut)) => Fit::SeparatesBoth,
+            Effect::StopsNodes if hits_either => Fit::StopsOne,
+            _ if hits_either => Fit::HitsOne,
+            _ => Fit::IsActive,
+        })
+    }
+}
+
+impl Down {
+    fn crosses(&self, cut: &Scope) -> bool {
+        cut.has(self.subject, self.observer) || cut.has(self.observer, self.subject)
     }
 }
 
@@ -93,18 +158,18 @@ impl DownsByFault {
         self.zones = zones.to_vec();
     }
 
-    /// Returns the fault that best explains a Down: the latest one that hits its subject, else its observer, else anybody.
-    fn window_of(&self, subject: usize, observer: usize, now: Instant) -> Option<usize> {
+    /// Returns the fault that best explains a Down. Of two cuts that is the earlier one, and otherwise the later fault.
+    fn best_window(&self, down: &Down) -> Option<(Fit, usize)> {
         let mut best = None;
         for (place, window) in self.windows.iter().enumerate() {
-            if now < window.from || window.to.is_some_and(|to| now > to + GRACE) {
-                continue;
+            let Some(fit) = window.fit(down) else { continue };
+            match best {
+                Some((known, _)) if known > fit => {}
+                Some((Fit::SeparatesBoth, _)) if fit == Fit::SeparatesBoth => {}
+                _ => best = Some((fit, place)),
             }
-            let hits_subject = window.groups.contains_key(&subject);
-            let hits_either = hits_subject || window.groups.contains_key(&observer);
-            best = best.max(Some((hits_subject, hits_either, place)));
         }
-        best.map(|(_, _, place)| place)
+        best
     }
 
     fn side(&self, window: &Window, machine: usize) -> Side {

@@ -17,7 +17,7 @@ pub(crate) mod views;
 
 pub(crate) use deliveries::Deliveries;
 pub use down_cause::describe_cause;
-pub(crate) use downs::{DownsByFault, Window};
+pub(crate) use downs::{DownsByFault, Effect, Window};
 pub(crate) use event_order::{Stream, check_snapshots};
 pub use figures::{Detection, FaultDowns, Figures};
 pub(crate) use invariants::Rules;

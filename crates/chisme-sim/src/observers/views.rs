@@ -151,7 +151,7 @@ fn unknown_record(world: &World, laggard: &Cell<usize>) -> Option<String> {
 fn wrong_at(world: &World, observer: usize, running: &BTreeSet<&NodeName>) -> Option<String> {
     let host = &world.hosts[observer];
     let process = host.process.as_ref()?;
-    if host.is_frozen() {
+    if host.is_frozen() || has_lost_name(world, host) {
         return None;
     }
     let mut shown = BTreeMap::new();
@@ -161,7 +161,8 @@ fn wrong_at(world: &World, observer: usize, running: &BTreeSet<&NodeName>) -> Op
         }
     }
     for (number, subject) in world.hosts.iter().enumerate() {
-        if number == observer || !can_know(world, observer, number) {
+        if number == observer || !can_know(world, observer, number) || has_lost_name(world, subject)
+        {
             continue;
         }
         let local = subject.process.as_ref().map(|process| process.node.local());
@@ -178,6 +179,16 @@ fn wrong_at(world: &World, observer: usize, running: &BTreeSet<&NodeName>) -> Op
         }
     }
     None
+}
+
+/// Returns whether a node is no member, because another process has its name.
+fn has_lost_name(world: &World, host: &Host) -> bool {
+    if !host.process.as_ref().is_some_and(|process| process.node.reach().is_refused) {
+        return false;
+    }
+    world
+        .running()
+        .any(|(other, node)| other.setup.name == host.setup.name && !node.reach().is_refused)
 }
 
 /// Returns whether no present disturbance keeps one machine from knowing the state of another one.

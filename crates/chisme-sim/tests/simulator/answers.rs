@@ -59,6 +59,32 @@ fn kill_is_known_at_once_and_crash_after_seconds() {
 }
 
 #[test]
+fn downs_go_to_the_fault_that_explains_them() {
+    let outcome = passed(
+        "nodes = { count = 6 }
+         fault = [
+             { at = '1s', restart = { nodes = 'node[3]' } },
+             { at = '30s', for = '30s', cut = { off = 'node[1]' } },
+             { at = '31s', for = '30s', link = { from = 'first(4)', to = 'all', is = { loss = 0.05 } } },
+         ]",
+    );
+    let expected = [
+        "restart node[3]: node[3] by rest, 5 restarted",
+        "cut off node[1]: node[1] by rest, 5 no_response",
+        "cut off node[1]: rest by node[1], 5 no_response",
+    ];
+    assert_eq!(rows(&outcome), expected);
+}
+
+#[test]
+fn cut_of_all_links_has_detection_times() {
+    let outcome = passed(
+        "nodes = { count = 4 }\nfault = [{ for = '30s', cut = { from = 'all', to = 'all' } }]",
+    );
+    assert_eq!(outcome.figures.detections.len(), 12);
+}
+
+#[test]
 fn cut_both_ways_leaves_other_links_open() {
     let cut = "cut = { from = 'node[0]', to = 'node[1]', both_ways = true }";
     let mut three = Simulation::builder().nodes(3).formed();

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,32 +30,31 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 /// A running node of a cluster.
 ///
 /// Clones are handles to the same node. Dropping the last one has the effect of [`stop`](Self::stop): peers detect a
-/// failure. The drop blocks until the port is free, usually for less than a millisecond and at most for a second.
+/// failure. The port is free for the next node at once: on a real host, the drop blocks for that, usually for less than a
+/// millisecond and at most for a second.
 ///
 /// # Cancel safety
 ///
 /// Each async method says whether it is cancel safe. If it is, dropping its future changes nothing, so it may be a branch
-/// of `tokio::select!`. Otherwise the node may or may not have done the work. It never does half of a change.
+/// of `tokio::select!`. Otherwise the node may or may not have done the work.
 #[derive(Clone, Debug)]
 pub struct Cluster(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
-    /// Closing these stops the node, so they must be dropped before `_thread`.
     channels: Arc<Channels>,
     fixed: FixedSettings,
-    /// Closes after the sockets of the node.
-    sockets_closed: latest::Receiver<()>,
-    _thread: Option<JoinOnDrop>,
+    task: NodeTask,
 }
 
+/// Dropping it stops the node, and waits for its thread. The fields are dropped in this order.
 #[derive(Debug)]
-struct JoinOnDrop(NodeThread);
-
-impl Drop for JoinOnDrop {
-    fn drop(&mut self) {
-        self.0.join();
-    }
+pub(super) struct NodeTask {
+    /// Any change stops the node.
+    pub(super) stop: latest::Sender<()>,
+    /// Never changes, and closes after the sockets of the node.
+    pub(super) sockets: latest::Receiver<()>,
+    pub(super) _thread: Option<NodeThread>,
 }
 
 /// The channels to and from the task.
@@ -145,14 +145,8 @@ impl ConnectReport {
 }
 
 impl Cluster {
-    pub(crate) fn new(
-        channels: Channels,
-        fixed: FixedSettings,
-        sockets_closed: latest::Receiver<()>,
-        thread: Option<NodeThread>,
-    ) -> Self {
-        let channels = Arc::new(channels);
-        Self(Arc::new(Inner { channels, fixed, sockets_closed, _thread: thread.map(JoinOnDrop) }))
+    pub(super) fn new(channels: Channels, fixed: FixedSettings, task: NodeTask) -> Self {
+        Self(Arc::new(Inner { channels: Arc::new(channels), fixed, task }))
     }
 
     /// Returns the name of this node.
@@ -239,13 +233,18 @@ impl Cluster {
     }
 
     /// Leaves the cluster and stops the node, within about one second. Peers report `Left`, not `Down`. When this returns,
-    /// the port is free.
+    /// the port is free. If the node is stuck, the call logs a warning and returns after 2 s.
     ///
     /// From the start of the leave, the node is missing from its own members and instances, so it owns no keys.
     ///
     /// Not cancel safe: a leave that has begun goes on, as long as a handle exists.
     pub async fn leave(&self) {
-        self.end(Request::Leave).await;
+        let leave = async {
+            // If it has stopped already, its sockets may still be open for a moment.
+            _ = self.request(Request::Leave).await;
+            self.stopped().await
+        };
+        self.wait_for_end(leave).await;
     }
 
     /// Stops the node without a leave, as if its process had ended. Peers report `Down`. When this returns, the port is
@@ -253,24 +252,30 @@ impl Cluster {
     ///
     /// Not cancel safe: the node may stop anyway.
     pub async fn stop(&self) {
-        self.end(Request::Stop).await;
+        self.0.task.stop.modify(|()| ());
+        self.wait_for_end(self.stopped()).await;
     }
 
-    async fn end(&self, request: Request) {
-        // If it has stopped already, its sockets may still be open for a moment.
-        _ = self.request(request).await;
-        let deadline = self.fixed().platform.now() + STOP_TIMEOUT;
-        // The deadline only matters if the node is stuck. It follows the node's clock, because the caller's may be paused.
-        while self.fixed().platform.now() < deadline {
-            if tokio::time::timeout(STOP_TIMEOUT, self.stopped()).await.is_ok() {
-                return;
+    /// Waits for the end of the node, unless it is stuck.
+    async fn wait_for_end(&self, end: impl Future<Output = StopReason>) {
+        let mut end = pin!(end);
+        // The caller's clock may be paused and jump ahead, so the time of the node counts.
+        let platform = &self.fixed().platform;
+        let begun = platform.now();
+        let mut checked = begun;
+        while tokio::time::timeout(STOP_TIMEOUT, &mut end).await.is_err() {
+            let now = platform.now();
+            // The clock of a turmoil host stands still once its software has returned.
+            if now - begun >= STOP_TIMEOUT || now == checked {
+                return tracing::warn!("the node does not stop, and may still have its port");
             }
+            checked = now;
         }
     }
 
     /// Waits until the node has stopped and its port is free, and returns the reason. Cancel safe.
     pub async fn stopped(&self) -> StopReason {
-        _ = self.0.sockets_closed.changed().await;
+        _ = self.0.task.sockets.changed().await;
         self.channels().snapshots.get().stopped.unwrap_or(StopReason::Crashed)
     }
 

@@ -47,7 +47,7 @@ pub enum KeyError {
 /// To rotate the cookie of a running cluster, call [`add`](Self::add) until each member has the key, then
 /// [`use_key`](Self::use_key), and then [`use_only`](Self::use_only). `chisme keys rotate` does the same.
 ///
-/// The methods that change something are not cancel safe: some members may have made the change. Call them again to finish it.
+/// If a change of all members is cancelled, some of them may have made it. Call the method again to finish it.
 #[derive(Clone, Copy, Debug)]
 pub struct Keys<'a>(&'a Cluster);
 
@@ -62,8 +62,8 @@ impl Keys<'_> {
     /// Seals datagrams with `cookie` from now on, and also accepts the cookies in `accepted`.
     /// Earlier cookies of this node stay accepted, because peers may still use them, until
     /// [`revoke`](Self::revoke) is called. The node accepts up to eight cookies besides the one that
-    /// it seals with.
-    pub async fn set_cookie(&self, cookie: Cookie, accepted: Vec<Cookie>) -> Result<(), Stopped> {
+    /// it seals with. Cancel safe.
+    pub async fn set_cookie(self, cookie: Cookie, accepted: Vec<Cookie>) -> Result<(), Stopped> {
         let cluster = self.0.fixed().cluster.clone();
         let keys =
             self.0.fixed().platform.unblock(move || key_ring(&cookie, &accepted, &cluster)).await;
@@ -71,27 +71,30 @@ impl Keys<'_> {
     }
 
     /// Changes the encryption setting of this node. [`Encryption`] has the order in which a running cluster can change.
-    pub async fn set_encryption(&self, encryption: Encryption) -> Result<(), Stopped> {
+    /// Cancel safe.
+    pub async fn set_encryption(self, encryption: Encryption) -> Result<(), Stopped> {
         self.0.request(Request::Encrypt(encryption)).await
     }
 
     /// Returns the id of the key that is derived from `cookie` in this cluster. Cancel safe.
-    pub async fn id_of(&self, cookie: Cookie) -> KeyId {
+    pub async fn id_of(self, cookie: Cookie) -> KeyId {
         let cluster = self.0.fixed().cluster.clone();
         self.0.fixed().platform.unblock(move || key_ring(&cookie, &[], &cluster).id()).await
     }
 
     /// Returns the keys of all members. It waits up to 5 seconds for members that do not answer. Cancel safe.
-    pub async fn list(&self) -> Result<Vec<MemberKeys>, KeyError> {
+    pub async fn list(self) -> Result<Vec<MemberKeys>, KeyError> {
         self.change_keys(KeyChange::None).await
     }
 
     /// Makes all members accept the key of a new cookie, and returns its id and the keys of all members. The cookie travels
     /// encrypted with the present key.
     ///
+    /// Not cancel safe.
+    ///
     /// # Errors
     /// [`KeyError`] if the key was revoked.
-    pub async fn add(&self, cookie: Cookie) -> Result<(KeyId, Vec<MemberKeys>), KeyError> {
+    pub async fn add(self, cookie: Cookie) -> Result<(KeyId, Vec<MemberKeys>), KeyError> {
         let stretched = self.0.fixed().platform.unblock(move || stretch(&cookie)).await;
         let id = KeyRing::new(&stretched, &self.0.fixed().cluster).id();
         let members = self.change_keys(KeyChange::Accept(stretched)).await?;
@@ -105,9 +108,11 @@ impl Keys<'_> {
     /// Makes all members accept this key, and returns the keys of all members. Use it for those that
     /// [`add`](Self::add) has not reached.
     ///
+    /// Not cancel safe.
+    ///
     /// # Errors
     /// [`KeyError`] if this node does not accept the key.
-    pub async fn share(&self, key: KeyId) -> Result<Vec<MemberKeys>, KeyError> {
+    pub async fn share(self, key: KeyId) -> Result<Vec<MemberKeys>, KeyError> {
         self.expect_accepted(key).await?;
         self.change_keys(KeyChange::Share(key)).await
     }
@@ -115,9 +120,11 @@ impl Keys<'_> {
     /// Makes all members seal with this key, and returns the keys of all members. Before that, each member must accept the
     /// key, or it does not understand the others for a moment.
     ///
+    /// Not cancel safe.
+    ///
     /// # Errors
     /// [`KeyError`] if this node does not accept the key, or if another change runs.
-    pub async fn use_key(&self, key: KeyId) -> Result<Vec<MemberKeys>, KeyError> {
+    pub async fn use_key(self, key: KeyId) -> Result<Vec<MemberKeys>, KeyError> {
         self.expect_accepted(key).await?;
         self.change_keys(KeyChange::Seal(key)).await
     }
@@ -125,9 +132,11 @@ impl Keys<'_> {
     /// Like [`use_key`](Self::use_key), and then makes all members reject every other key. Members that are down follow when
     /// they come back, if they already accept the key. If a member seals with another key even so, because another change runs, no key is rejected.
     ///
+    /// Not cancel safe.
+    ///
     /// # Errors
     /// [`KeyError`] if this node does not accept the key, or if another change runs.
-    pub async fn use_only(&self, key: KeyId) -> Result<Vec<MemberKeys>, KeyError> {
+    pub async fn use_only(self, key: KeyId) -> Result<Vec<MemberKeys>, KeyError> {
         let members = self.use_key(key).await?;
         for member in &members {
             if let Some(report) = &member.report
@@ -142,9 +151,11 @@ impl Keys<'_> {
     /// Makes all members reject datagrams that are sealed with this key, and returns the keys of all members. Use it when
     /// all members seal with another key. Members that are down follow when they come back.
     ///
+    /// Not cancel safe.
+    ///
     /// # Errors
     /// [`KeyError`] if no member accepts the key, or if a member still seals with it.
-    pub async fn revoke(&self, key: KeyId) -> Result<Vec<MemberKeys>, KeyError> {
+    pub async fn revoke(self, key: KeyId) -> Result<Vec<MemberKeys>, KeyError> {
         let mut is_known = false;
         for member in self.list().await? {
             let keys = member.report.map(|report| report.keys).unwrap_or_default();
@@ -160,13 +171,13 @@ impl Keys<'_> {
         }
     }
 
-    async fn expect_accepted(&self, key: KeyId) -> Result<(), KeyError> {
+    async fn expect_accepted(self, key: KeyId) -> Result<(), KeyError> {
         let keys = self.0.status().await?.keys;
         if keys.iter().any(|known| known.id == key) { Ok(()) } else { Err(KeyError::Unknown(key)) }
     }
 
     /// Waits for the end of another change, because members refuse a second one.
-    async fn change_keys(&self, change: KeyChange) -> Result<Vec<MemberKeys>, KeyError> {
+    async fn change_keys(self, change: KeyChange) -> Result<Vec<MemberKeys>, KeyError> {
         let end = Instant::now() + BUSY_TIMEOUT;
         loop {
             match self.request_key_change(change.clone()).await {
@@ -176,7 +187,7 @@ impl Keys<'_> {
         }
     }
 
-    async fn request_key_change(&self, change: KeyChange) -> Result<Vec<MemberKeys>, KeyError> {
+    async fn request_key_change(self, change: KeyChange) -> Result<Vec<MemberKeys>, KeyError> {
         let (answer, members) = oneshot::channel();
         self.0.request(Request::ChangeKeys { change, answer }).await?;
         let members = members.await.map_err(|_| Stopped)?;

@@ -91,6 +91,7 @@ impl Majority {
                 biased;
                 _ = self.contacts.changed() => {}
                 _ = self.snapshots.changed() => {}
+                // A majority also ends without a change, when its answers get too old.
                 () = tokio::time::sleep(remaining), if known => {}
             }
         }

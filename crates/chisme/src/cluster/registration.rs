@@ -13,7 +13,8 @@ use crate::driver::service_owners::GuardId;
 
 /// The services of this node.
 impl Cluster {
-    /// Registers a service until the returned guard is dropped. Cancel safe: the service is deregistered again.
+    /// Registers a service until the returned guard is dropped. If the future is dropped, the service is
+    /// deregistered again, but peers may have seen it: not cancel safe.
     ///
     /// ```no_run
     /// # async fn run(cluster: chisme::Cluster) -> Result<(), chisme::ChangeError> {

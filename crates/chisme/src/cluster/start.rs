@@ -13,7 +13,7 @@ use tokio::sync::{Semaphore, broadcast, mpsc, oneshot};
 use tracing::Instrument;
 
 use super::builder::{Builder, StartError, check_bind};
-use super::handle::{Channels, Cluster, FixedSettings};
+use super::handle::{Channels, Cluster, FixedSettings, NodeTask};
 use super::messages::MAX_IN_FLIGHT;
 use crate::driver::{Driver, Publisher, Request, State};
 use crate::net::lifelines::Lifelines;
@@ -39,7 +39,7 @@ impl Builder {
     /// must not block. The methods of [`Cluster`] need a tokio runtime with time enabled. In a test with paused time, use
     /// [`run_on`](Self::run_on).
     ///
-    /// Cancel safe: a node that has already started stops again.
+    /// Not cancel safe: a node that has already started stops again and frees its port, but peers may have seen it.
     ///
     /// # Errors
     /// [`StartError`] if a setting is wrong. Nothing was started then.
@@ -48,27 +48,36 @@ impl Builder {
         // First of all: a process that starts later may stretch its cookie sooner, and must not count as older.
         let session = match self.session {
             Some(session) => session,
-            None => Session::new(platform.unix_millis(), random_number(&*platform)? as u32),
+            None => {
+                Session::new(platform.unix_millis(), random_number(&*platform, &self.name)? as u32)
+            }
         };
         let (sender, opened) = oneshot::channel();
-        let (on_end, sockets_closed) = latest::channel(());
-        let node = Box::pin(self.run(session, sender));
+        let (stop, stop_signal) = latest::channel(());
+        let (on_end, sockets) = latest::channel(());
+        let node = Box::pin(self.run(session, stop_signal, sender));
         let thread = platform.spawn(node, Box::new(on_end)).map_err(StartError::System)?;
+        let task = NodeTask { stop, sockets, _thread: thread };
         let Ok(opened) = opened.await else {
             return Err(StartError::System(io::Error::other("its event loop has ended")));
         };
         let (channels, fixed) = opened?;
-        Ok(Cluster::new(channels, fixed, sockets_closed, thread))
+        Ok(Cluster::new(channels, fixed, task))
     }
 
     /// Runs the node to its end. As soon as its sockets are open, `sender` gets the parts of its handle.
-    async fn run(self, session: Session, sender: oneshot::Sender<Result<Opened, StartError>>) {
+    async fn run(
+        self,
+        session: Session,
+        stop: latest::Receiver<()>,
+        sender: oneshot::Sender<Result<Opened, StartError>>,
+    ) {
         // Sending fails if the caller has dropped its future.
         match self.open(session).await {
             Ok((opened, driver)) => {
                 _ = sender.send(Ok(opened));
                 let span = crate::telemetry::log::span(driver.node.name());
-                driver.run().instrument(span).await;
+                driver.run(stop).instrument(span).await;
             }
             Err(error) => _ = sender.send(Err(error)),
         }
@@ -96,9 +105,9 @@ impl Builder {
         config.addresses = all;
         let key = config.keys.id();
         let identity = Identity { name: name.clone(), session, endpoints };
-        let context = NodeContext::new(random_number(&*platform)?);
+        let context = NodeContext::new(random_number(&*platform, &self.name)?);
         let clock = Clock::start(Arc::clone(&platform), context);
-        let random = platform.random_bytes().map_err(StartError::System)?;
+        let random = platform.random_bytes(&self.name).map_err(StartError::System)?;
         let node = Node::new(config, identity, random, clock.now());
         let mut node = node.map_err(|error| StartError::Config(error.to_string()))?;
         if save_cookie.is_some() {
@@ -189,11 +198,15 @@ async fn bind(
                 break;
             }
         }
+        // Another port would fail in the same way.
+        if error.kind() == io::ErrorKind::AddrNotAvailable {
+            return Err(StartError::Bind { addr: (Ipv4Addr::UNSPECIFIED, port).into(), error });
+        }
     }
     Err(StartError::NoFreePort { last, error })
 }
 
-fn random_number(platform: &dyn Platform) -> Result<u64, StartError> {
-    let bytes = platform.random_bytes().map_err(StartError::System)?;
+fn random_number(platform: &dyn Platform, node: &str) -> Result<u64, StartError> {
+    let bytes = platform.random_bytes(node).map_err(StartError::System)?;
     Ok(u64::from_le_bytes(*bytes.first_chunk().expect("32 bytes are more than 8")))
 }

@@ -35,6 +35,7 @@ use crate::seed::Seeds;
 use crate::system::alarm::Alarm;
 use crate::view::clock::Clock;
 use crate::view::event::StopReason;
+use crate::view::latest;
 
 /// The maximum number of datagrams read before a due timer fires. No socket holds more by default on Linux.
 const MAX_DATAGRAMS: usize = 1_024;
@@ -107,7 +108,9 @@ pub(crate) struct State {
 enum Wake {
     Readable,
     Due,
-    Request(Option<Request>),
+    Request(Request),
+    /// `stop` was called, or the last handle was dropped.
+    Stop,
     /// A probe has ended. The member's host may have responded with an ICMP error.
     Probed(Option<Input<'static>>),
     /// The reply to a datagram in `awaiting_reply`, with its sender. None if there was none in time.
@@ -122,11 +125,11 @@ enum Wake {
 
 impl Driver {
     /// Runs until the node has left or is stopped, or its last handle is dropped.
-    pub(crate) async fn run(mut self) {
+    pub(crate) async fn run(mut self, stop: latest::Receiver<()>) {
         let mut buffer = vec![0; MAX_RECEIVE_BYTES];
         self.drain_outputs();
         loop {
-            let wake = self.wait().await;
+            let wake = self.wait(&stop).await;
             if !self.read_arrived(&mut buffer).await {
                 self.state.not_received += 1;
                 // The socket reports that it is readable but fails. The pause prevents a busy loop.
@@ -147,8 +150,8 @@ impl Driver {
                     let _ = answer.send(self.node.accept_lifeline(from, &bytes, self.clock.now()));
                     self.drain_outputs();
                 }
-                Wake::Request(Some(request)) => self.handle_request(request),
-                Wake::Request(None) => self.handle_request(Request::Stop),
+                Wake::Request(request) => self.handle_request(request),
+                Wake::Stop => _ = self.publisher.stop_reason.get_or_insert(StopReason::Stopped),
                 Wake::Seeds(found) => {
                     // The system clock may have been adjusted since the last look-up.
                     self.input(Input::Command(Command::SetClock(self.platform.unix_millis())));
@@ -160,6 +163,12 @@ impl Driver {
                 Wake::Siblings(siblings) => {
                     self.input(Input::Command(Command::SetSiblings(siblings)));
                 }
+            }
+            if self.publisher.stop_reason.is_none()
+                && let Ok(request) = self.requests.try_recv()
+            {
+                self.publish();
+                self.handle_request(request);
             }
             if self.node.poll_timeout().is_some_and(|due| due <= self.clock.now()) {
                 self.input(Input::Timeout);
@@ -178,7 +187,7 @@ impl Driver {
         }
     }
 
-    async fn wait(&mut self) -> Wake {
+    async fn wait(&mut self, stop: &latest::Receiver<()>) -> Wake {
         let node_due = self.node.poll_timeout().map(|at| self.clock.to_tokio(at));
         let warning_due = self.state.seed_warnings.due();
         let due = [node_due, warning_due].into_iter().flatten().min();
@@ -189,9 +198,10 @@ impl Driver {
             }
         };
         tokio::select! {
-            // A random order would make simulated runs differ. No branch starves another: those up to `siblings` run dry
-            // because their tasks share this thread, and each wake-up serves the socket and the timer.
+            // A random order would make simulated runs differ. The last three branches cannot starve, because each
+            // wake-up also serves a request, the socket and the timer.
             biased;
+            _ = stop.changed() => Wake::Stop,
             Some(answer) = self.state.awaiting_refusal.join_next() => {
                 Wake::Probed(answer.ok().flatten())
             }
@@ -207,7 +217,7 @@ impl Driver {
             }
             Some(saved) = self.state.saving.join_next() => Wake::Saved(saved.unwrap_or_default()),
             siblings = changed(&mut self.siblings) => Wake::Siblings(siblings),
-            request = self.requests.recv() => Wake::Request(request),
+            Some(request) = self.requests.recv() => Wake::Request(request),
             () = self.transport.readable() => Wake::Readable,
             () = timer => Wake::Due,
         }
@@ -364,6 +374,7 @@ impl Driver {
             Some(reply) => {
                 _ = self.state.awaiting_reply.spawn(async move { Some((to, reply.await?)) })
             }
+            // The network has no such sockets, or none is left. The reply then arrives at the main one.
             None => self.transmit(to, bytes, None),
         }
     }

@@ -25,7 +25,7 @@ pub(crate) struct Publisher {
     pub(crate) stop_reason: Option<StopReason>,
 }
 
-/// However the task ends, its last view says so.
+/// However the task ends, its last view says so. This runs before the channels close, so readers find the reason then.
 impl Drop for Publisher {
     fn drop(&mut self) {
         self.snapshots.modify(|published| {

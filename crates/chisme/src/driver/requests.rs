@@ -14,7 +14,6 @@ use super::Driver;
 use crate::driver::service_owners::GuardId;
 use crate::net::transport::Addresses;
 use crate::seed::Seeds;
-use crate::view::event::StopReason;
 use crate::view::status::{KeyUse, Status};
 
 /// The maximum number of blocked addresses.
@@ -41,7 +40,6 @@ pub(crate) enum Request {
         answer: oneshot::Sender<Result<(), PublishError>>,
     },
     Leave,
-    Stop,
     TrackQuorum,
     SetKeys(Box<KeyRing>),
     Encrypt(Encryption),
@@ -91,10 +89,6 @@ impl Driver {
                 let snapshots = &self.publisher.snapshots;
                 snapshots.modify(|published| published.withdraw(MemberState::Left, &self.clock));
                 Command::Leave
-            }
-            Request::Stop => {
-                self.publisher.stop_reason.get_or_insert(StopReason::Stopped);
-                return;
             }
             Request::TrackQuorum => Command::TrackQuorum,
             Request::SetKeys(keys) => {

@@ -10,10 +10,10 @@ use tracing::subscriber::NoSubscriber;
 
 use super::BoxFuture;
 
-/// How long [`NodeThread::join`] blocks at most. A node ends within a millisecond, unless a seed source blocks its thread.
+/// How long dropping a [`NodeThread`] blocks at most. A node ends within a millisecond, unless a seed source blocks its thread.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The thread of a node.
+/// The thread of a node. Dropping it blocks until the node, which must have been told to stop, has closed its sockets.
 #[derive(Debug)]
 pub(crate) struct NodeThread {
     id: ThreadId,
@@ -45,9 +45,10 @@ impl NodeThread {
         })?;
         Ok(Self { id: thread.thread().id(), ended: Mutex::new(ended) })
     }
+}
 
-    /// Blocks until the node, which must have been told to stop, has closed its sockets.
-    pub(crate) fn join(&self) {
+impl Drop for NodeThread {
+    fn drop(&mut self) {
         if std::thread::current().id() != self.id {
             _ = self
                 .ended

@@ -4,12 +4,13 @@
 //! last node that has reported: use this feature with one node in a process.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chisme_proto::{Counters, DownReason, Kind};
 use metrics::{
     Counter, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram,
 };
+use tokio::time::Instant;
 
 use crate::{Event, Health, Member, Snapshot};
 

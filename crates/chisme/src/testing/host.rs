@@ -112,8 +112,13 @@ impl Platform for Simulated {
         Alarm::of_runtime()
     }
 
-    fn random_bytes(&self) -> io::Result<[u8; 32]> {
-        Ok(self.rng.lock().unwrap_or_else(PoisonError::into_inner).random())
+    fn random_bytes(&self, node: &str) -> io::Result<[u8; 32]> {
+        let mut key: [u8; 32] = self.rng.lock().unwrap_or_else(PoisonError::into_inner).random();
+        // Two nodes may each have made a `Host` of the same host at the same moment.
+        for (place, byte) in node.bytes().enumerate() {
+            key[place % 32] = key[place % 32].rotate_left(1) ^ byte;
+        }
+        Ok(ChaCha8Rng::from_seed(key).random())
     }
 
     fn bind<'a>(&'a self, addrs: &'a [SocketAddr]) -> BoxFuture<'a, Bound> {

@@ -44,6 +44,8 @@
 //! - Use one thread, as `#[tokio::test]` and turmoil do, and [`cookie`] instead of `Cookie::random()`.
 //! - Write `biased;` in `tokio::select!`, which otherwise polls its branches in random order.
 //! - Do not depend on the order of a `HashMap`, or on the order in which `tokio::sync::watch` wakes several tasks.
+//! - Under turmoil, partition a host before you crash it. Otherwise its tasks close their connections in varying order.
+//! - Name hosts with [`Builder::seed`](crate::Builder::seed). `DnsSeeds` and `FileSeeds` have their own resolver, which asks real DNS.
 //! - Read the time from `tokio::time::Instant`. For simulated nodes, the time of day starts at 2027-01-15 08:00 UTC.
 
 mod host;

@@ -2,19 +2,28 @@
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::time::Duration;
 
+use tokio::time::timeout;
 use turmoil::net::{UdpSocket, lookup_host};
 
 use super::host::{Host, Link};
 use crate::net::transport::{Received, Transport};
 use crate::system::BoxFuture;
 
+/// How long a datagram from a host to itself may take. It takes one tick.
+const LOOPBACK_TIMEOUT: Duration = Duration::from_secs(2);
+
 impl Host {
     /// Returns the turmoil host on which this code runs. `name` is the name that you gave to `Sim::host` or `Sim::client`.
     /// Pass the same `rng_seed` as to turmoil's builder, and the run repeats.
     ///
     /// The node finds its seeds by turmoil's host names, and obeys its partitions, holds and crashes. turmoil has no ICMP, so
-    /// a crash looks like a dead host, and takes about 4 s to detect. Its default latency of up to 100 ms works.
+    /// a crash looks like a dead host, and takes about 4 s to detect. Its default latency of up to 100 ms works. The node
+    /// runs only until the software of its host returns.
+    ///
+    /// **Do not combine `fail_rate` with `partition_oneway`.** In turmoil 0.7.2, a random failure of a link repairs its
+    /// one-way partition. [`Network`](super::Network) supports both at once.
     ///
     /// ```
     /// use std::time::Duration;
@@ -66,6 +75,7 @@ impl Link for TurmoilLink {
                 IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
                 IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
             };
+            check_is_this_host(self.0, any).await?;
             let udp = UdpSocket::bind((any, port)).await?;
             let addr = SocketAddr::new(self.0, udp.local_addr()?.port());
             Ok(Box::new(TurmoilSocket { udp, addr }) as Box<dyn Transport>)
@@ -78,6 +88,18 @@ impl Link for TurmoilLink {
             Some(addr.ip())
         })
     }
+}
+
+/// Fails unless a datagram to `ip` arrives at this host. turmoil does not say on which host code runs, and it gives an
+/// address to any name.
+async fn check_is_this_host(ip: IpAddr, any: IpAddr) -> io::Result<()> {
+    let udp = UdpSocket::bind((any, 0)).await?;
+    let is_sent = udp.try_send_to(&[0], (ip, udp.local_addr()?.port())).is_ok();
+    if is_sent && timeout(LOOPBACK_TIMEOUT, udp.readable()).await.is_ok() {
+        return Ok(());
+    }
+    let why = "the name in Host::turmoil is not that of the host on which this code runs";
+    Err(io::Error::new(io::ErrorKind::AddrNotAvailable, why))
 }
 
 struct TurmoilSocket {

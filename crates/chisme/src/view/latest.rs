@@ -81,7 +81,8 @@ impl<T: Clone> Receiver<T> {
         slot.value.clone()
     }
 
-    /// Waits until there is a value that this receiver has not seen. Cancel safe.
+    /// Waits until there is a value that this receiver has not seen. Only [`get_and_mark`](Self::get_and_mark) marks
+    /// it as seen. Cancel safe.
     pub(crate) async fn changed(&self) -> Result<(), Closed> {
         loop {
             let notified = self.shared.changed.notified();

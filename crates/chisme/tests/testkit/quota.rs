@@ -26,6 +26,7 @@ use self::service::Database;
 use crate::{HOSTS, node};
 
 const PORT: u16 = 8080;
+const CLIENTS: [&str; 3] = ["first", "second", "operator"];
 const KEYS: u32 = 10;
 
 const FAULT_BEGINS: Duration = secs(6);
@@ -132,9 +133,9 @@ fn run(fault: Fault, seed: u64) -> Run {
     }
     let seen = Rc::new(RefCell::new(Seen::default()));
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
-    sim.client("first", count(Rc::clone(&seen), ChaCha8Rng::from_rng(&mut rng)));
-    sim.client("second", count(Rc::clone(&seen), ChaCha8Rng::from_rng(&mut rng)));
-    sim.client("operator", change_and_check(Rc::clone(&seen), rng));
+    sim.client(CLIENTS[0], count(Rc::clone(&seen), ChaCha8Rng::from_rng(&mut rng)));
+    sim.client(CLIENTS[1], count(Rc::clone(&seen), ChaCha8Rng::from_rng(&mut rng)));
+    sim.client(CLIENTS[2], change_and_check(Rc::clone(&seen), rng));
 
     let mut traffic = DefaultHasher::new();
     while !sim.step().unwrap_or_else(|error| panic!("{fault:?}, seed {seed}: {error}")) {
@@ -161,7 +162,11 @@ fn begin(fault: Fault, sim: &mut Sim<'_>, leave: &Notify) {
         Fault::OneWay => links_across().for_each(|(one, other)| sim.partition_oneway(one, other)),
         Fault::OneLink => sim.partition("a", "c"),
         Fault::Loss => sim.set_fail_rate(0.05),
-        Fault::Crash => sim.crash("a"),
+        Fault::Crash => {
+            // A dead host closes no connections. turmoil would close them in an order that differs from run to run.
+            HOSTS[1..].iter().chain(&CLIENTS).for_each(|other| sim.partition("a", *other));
+            sim.crash("a");
+        }
         Fault::Leave => leave.notify_one(),
     }
 }
@@ -172,7 +177,10 @@ fn end(fault: Fault, sim: &mut Sim<'_>) {
             links_across().for_each(|(one, other)| sim.repair(one, other));
         }
         Fault::Loss => sim.set_fail_rate(0.0),
-        Fault::Crash | Fault::Leave => sim.bounce("a"),
+        Fault::Crash | Fault::Leave => {
+            HOSTS[1..].iter().chain(&CLIENTS).for_each(|other| sim.repair("a", *other));
+            sim.bounce("a");
+        }
     }
 }
 

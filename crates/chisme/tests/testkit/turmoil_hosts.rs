@@ -64,6 +64,33 @@ fn node_without_a_simulated_host_is_refused() {
     sim.run().expect("the client succeeds");
 }
 
+#[test]
+fn name_of_another_host_is_refused() {
+    let mut sim = simulation().build();
+    sim.host("a", pending);
+    sim.client("b", async {
+        for wrong in ["a", "typo"] {
+            let started = node("b", Host::turmoil(wrong, 1)).start().await;
+            let error = started.expect_err("it runs on b").to_string();
+            assert!(error.contains("Host::turmoil"), "{error}");
+        }
+        Ok(())
+    });
+    sim.run().expect("the client succeeds");
+}
+
+#[test]
+fn two_nodes_on_one_host_meet() {
+    let mut sim = simulation().build();
+    sim.client("a", async {
+        let [one, other] = ["x", "y"].map(|name| node(name, Host::turmoil("a", 1)).start());
+        let (one, _other) = tokio::try_join!(one, other)?;
+        one.wait_for_members(2, secs(20)).await?;
+        Ok(())
+    });
+    sim.run().expect("the client succeeds");
+}
+
 struct Listener(TcpListener);
 
 impl axum::serve::Listener for Listener {

@@ -44,9 +44,8 @@ pub(super) async fn wait_for_change(
         // A thousand waiting requests must not keep a thousand old views in memory.
         drop(snapshot);
         match timeout_at(deadline, events.next()).await {
+            Ok(None | Some(chisme::Event::Stopped(_))) => deadline = Instant::now(),
             Ok(Some(_)) => sleep(DEBOUNCE_INTERVAL).await,
-            // The node has stopped.
-            Ok(None) => deadline = Instant::now(),
             Err(_) => {}
         }
     }

@@ -41,6 +41,7 @@ pub(crate) async fn ready(State(shared): State<HandlerState>) -> Response {
     let reason = match ready {
         true if health.state.has_joined() => "the node has joined the cluster",
         true => "the node has met nobody: it may be the first one",
+        false if !cluster.snapshot().local().state.is_up() => "the node is leaving the cluster",
         false if health.is_refused => "the cluster refuses this node: `chisme status` says why",
         false => "the node is looking for others",
     };

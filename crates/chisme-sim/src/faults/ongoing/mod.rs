@@ -437,48 +437,54 @@ impl Ongoing {
         }
     }
 
-    fn cut(&mut self, cut: &Cut, world: &mut World) {
-        let count = self.count;
-        let nodes = self.nodes.clone();
-        let others = self.others.clone();
-        let scope = match cut {
-            Cut::Off(_) => Scope::Across(NodeSet::of(&nodes)),
-            Cut::OneWay { .. } | Cut::Between(..) => {
-                Scope::Between(NodeSet::of(&nodes), NodeSet::of(&others))
+    /// Returns the links that this fault cuts. There are none unless it is a `cut`.
+    pub(super) fn cut_links(&self) -> Vec<Scope> {
+        let Fault::Cut(cut) = &self.timed.fault else { return Vec::new() };
+        let nodes = NodeSet::of(&self.nodes);
+        let others = NodeSet::of(&self.others);
+        match cut {
+            Cut::Off(_) => vec![Scope::Across(nodes)],
+            Cut::OneWay { .. } => vec![Scope::Between(nodes, others)],
+            Cut::Between(..) => {
+                vec![Scope::Between(nodes.clone(), others.clone()), Scope::Between(others, nodes)]
             }
-            Cut::Islands(_) => self.parts(&self.groups, &[]),
+            Cut::Islands(_) => vec![self.parts(&self.groups, &[])],
             Cut::Bridge(_) => {
                 // `others` does not contain the bridge. It is split into two halves.
-                let (one, other) = others.split_at(others.len() / 2);
-                self.parts(&[one.to_vec(), other.to_vec()], &nodes)
+                let (one, other) = self.others.split_at(self.others.len() / 2);
+                vec![self.parts(&[one.to_vec(), other.to_vec()], &self.nodes)]
             }
             // Including itself, each node reaches a majority: its nearest neighbours on the ring.
-            Cut::Majorities => Scope::Ring { count, reach: (count / 2).div_ceil(2) },
-        };
+            Cut::Majorities => {
+                vec![Scope::Ring { count: self.count, reach: (self.count / 2).div_ceil(2) }]
+            }
+        }
+    }
+
+    fn cut(&mut self, cut: &Cut, world: &mut World) {
+        let nodes = self.nodes.clone();
+        let others = self.others.clone();
+        let links = self.cut_links();
         match cut {
-            Cut::Off(_) => {
+            Cut::Off(_) | Cut::Between(..) => {
                 self.separate(&nodes, &others, world);
                 self.separate(&others, &nodes, world);
             }
             Cut::OneWay { .. } => self.separate(&nodes, &others, world),
-            Cut::Between(..) => {
-                self.separate(&nodes, &others, world);
-                self.separate(&others, &nodes, world);
-                let back = Scope::Between(NodeSet::of(&others), NodeSet::of(&nodes));
-                self.rules.push(world.rule(back, Link::cut(), None));
-            }
             // Without a smaller side, each machine is separated from those that it does not reach.
             Cut::Islands(_) | Cut::Bridge(_) | Cut::Majorities => {
-                for node in 0..count {
+                for node in 0..self.count {
                     let unreached: Vec<usize> =
-                        (0..count).filter(|&other| scope.has(node, other)).collect();
+                        (0..self.count).filter(|&other| links[0].has(node, other)).collect();
                     if !unreached.is_empty() {
                         self.separate(&[node], &unreached, world);
                     }
                 }
             }
         }
-        self.rules.push(world.rule(scope, Link::cut(), None));
+        for scope in links {
+            self.rules.push(world.rule(scope, Link::cut(), None));
+        }
     }
 
     /// Returns the links between different parts. The machines in `both` still reach all parts.

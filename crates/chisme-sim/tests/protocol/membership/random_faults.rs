@@ -58,7 +58,9 @@ impl Chaos {
             7 => {
                 let side = self.some_nodes();
                 let side: Vec<&str> = side.iter().map(String::as_str).collect();
-                self.cluster.partition(&side);
+                if !side.is_empty() && side.len() < NODES {
+                    self.cluster.partition(&side);
+                }
             }
             8 => self.cluster.heal(),
             9 => {

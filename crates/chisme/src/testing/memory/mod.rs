@@ -1,5 +1,7 @@
-//! A network in memory, and its faults. `state` has the hosts and cuts, and `port` connects a node to them.
+//! A network in memory, and its faults. `state` has the hosts and cuts, `port` connects a node to them, and
+//! `lifeline` is a TCP connection.
 
+mod lifeline;
 mod port;
 mod state;
 
@@ -86,7 +88,8 @@ impl Network {
     /// Kills the nodes of a host, as SIGKILL does. The host stays up and refuses their packets, so peers know within
     /// milliseconds. Start a new node on the host to restart the service.
     ///
-    /// The handles of the nodes report that they have [stopped](crate::Cluster::stopped). Abort your own tasks yourself.
+    /// The nodes send nothing more. Await [`stopped`](crate::Cluster::stopped) before you read their handles, which show the
+    /// old view until then. Abort your own tasks yourself.
     ///
     /// # Panics
     /// Panics if no node runs on the host.

@@ -10,6 +10,7 @@ use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, sleep_until};
 
+use super::lifeline::Lifeline;
 use super::state::{Datagram, Destination, Inbox, SharedState};
 use crate::net::transport::{Connecting, Connection, Listener, Received, Transport};
 use crate::system::BoxFuture;
@@ -127,10 +128,10 @@ impl Transport for Port {
     }
 
     fn connect(&self, to: SocketAddr) -> Connecting {
-        let (state, from) = (self.state.clone(), self.addr);
+        let (shared, from) = (self.state.clone(), self.addr);
         Box::pin(async move {
             sleep(2 * LATENCY).await;
-            let mut state = state.lock();
+            let mut state = shared.lock();
             let Destination::Port(inbox) = state.route(from.ip(), to) else {
                 return Err(io::ErrorKind::ConnectionRefused.into());
             };
@@ -140,7 +141,9 @@ impl Transport for Port {
             if !is_answered || inbox.connections.try_send((theirs, from)).is_err() {
                 return Err(io::ErrorKind::TimedOut.into());
             }
-            Ok(Box::new(ours) as Connection)
+            let lifeline =
+                Lifeline { stream: ours, state: shared.clone(), local: from.ip(), peer: to.ip() };
+            Ok(Box::new(lifeline) as Connection)
         })
     }
 

@@ -104,7 +104,6 @@ impl State {
 
     pub(super) fn add_node(&mut self, ip: IpAddr, node: AbortHandle) {
         let host = self.host(ip);
-        host.power = Power::On;
         host.nodes.retain(|node| !node.is_finished());
         host.nodes.push(node);
     }
@@ -120,7 +119,9 @@ impl State {
 
     /// Opens a port, or any free one for 0. It closes when the receiver of its datagrams is dropped.
     pub(super) fn bind(&mut self, ip: IpAddr, port: u16, inbox: Inbox) -> io::Result<SocketAddr> {
-        let ports = &mut self.host(ip).ports;
+        let host = self.host(ip);
+        host.power = Power::On;
+        let ports = &mut host.ports;
         ports.retain(|_, inbox| !inbox.datagrams.is_closed());
         let mut candidates = if port == 0 { DYNAMIC_PORTS } else { port..=port };
         let port = candidates.find(|port| !ports.contains_key(port));
@@ -142,13 +143,15 @@ impl State {
 
     /// Returns whether one packet reaches a host.
     pub(super) fn carries(&mut self, from: IpAddr, to: IpAddr) -> bool {
-        if self.hosts.get(&to).is_none_or(|host| host.power == Power::Off) {
-            return false;
-        }
-        if from == to {
-            return true;
-        }
-        !self.cuts.contains(&(from, to)) && !self.rng.random_bool(self.loss)
+        self.connects(from, to) && (from == to || !self.rng.random_bool(self.loss))
+    }
+
+    /// Returns whether both hosts are up, and the link from one to the other is not cut.
+    pub(super) fn connects(&self, from: IpAddr, to: IpAddr) -> bool {
+        let are_up = [from, to]
+            .iter()
+            .all(|ip| self.hosts.get(ip).is_some_and(|host| host.power == Power::On));
+        are_up && !self.cuts.contains(&(from, to))
     }
 
     fn host(&mut self, ip: IpAddr) -> &mut HostState {

@@ -1,0 +1,52 @@
+//! A TCP connection in memory. Its end does not pass a partition, and a dead host does not report it.
+
+use std::io;
+use std::net::IpAddr;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
+
+use super::state::SharedState;
+
+/// The side that has opened the connection. Only that side acts on its end.
+pub(super) struct Lifeline {
+    pub(super) stream: DuplexStream,
+    pub(super) state: SharedState,
+    pub(super) local: IpAddr,
+    pub(super) peer: IpAddr,
+}
+
+impl AsyncRead for Lifeline {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let result = ready!(Pin::new(&mut self.stream).poll_read(cx, buffer));
+        // The peer sends nothing but its close. If that is lost, the connection stays half open.
+        if self.state.lock().connects(self.peer, self.local) {
+            Poll::Ready(result)
+        } else {
+            Poll::Pending
+        }
+    }
+}
+
+impl AsyncWrite for Lifeline {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(cx, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}
