@@ -142,6 +142,7 @@ pub struct NodeStatus {
     /// The number of names with a replay window.
     pub windows: usize,
     /// The keys that open datagrams, the one that seals first.
+    #[doc(hidden)]
     pub keys: Vec<KeyStatus>,
     /// The encryption setting.
     pub encryption: Encryption,
