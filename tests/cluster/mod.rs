@@ -14,5 +14,6 @@ mod name_conflict;
 mod packet_loss;
 mod partition;
 mod pubsub;
+mod readiness;
 mod restart;
 mod tags_and_services;

@@ -8,4 +8,5 @@ mod fixtures;
 mod mtu;
 mod multihoming;
 mod nat;
+mod service_addresses;
 mod virtual_ip;

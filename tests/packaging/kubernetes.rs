@@ -22,9 +22,10 @@ fn variables(container: &Value) -> BTreeMap<String, String> {
     let named = entries.map(|entry| {
         let name = entry["name"].as_str().expect("a name").to_owned();
         let value = match entry["value"].as_str() {
-            Some(value) => value.replace("$(POD_NAME)", "pod-7"),
-            None if name == "POD_NAME" => "pod-7".to_owned(),
-            None => "a-cookie-from-a-secret".to_owned(),
+            Some(value) => {
+                value.replace("$(POD_NAME)", "pod-7").replace("$(POD_NAMESPACE)", "shop")
+            }
+            None => "from-the-pod".to_owned(),
         };
         (name, value)
     });
@@ -33,7 +34,6 @@ fn variables(container: &Value) -> BTreeMap<String, String> {
 
 #[test]
 fn agent_runs_as_kubernetes_manifests_say() {
-    // An agent that is alone is ready after 10 s.
     std::thread::scope(|scope| {
         for file in ["agents.yaml", "statefulset.yaml", "sidecar.yaml"] {
             scope.spawn(|| expect_agent_to_run(file));
@@ -90,6 +90,12 @@ fn expect_agent_to_run(file: &str) {
     let http = variables.remove("CHISME_HTTP").expect("an address");
     let http = http.replace("[::]", &loopback.ip(1).to_string());
     assert!(http.ends_with(":4780"));
+    let secret = find(&pod["spec"]["volumes"], |one| one["secret"]["secretName"] == "chisme");
+    let mount = find(&agent["volumeMounts"], |one| one["name"] == secret["name"]);
+    let cookie_file = format!("{}/cookie", mount["mountPath"].as_str().expect("a path"));
+    assert_eq!(variables.remove("CHISME_COOKIE_FILE"), Some(cookie_file), "{file}");
+    assert_eq!(variables["CHISME_REQUIRE_SEEDS"], "true", "{file}");
+    spec = spec.cookie("a-cookie-from-a-secret");
     for (name, value) in variables {
         spec = spec.env(&name, &value);
     }

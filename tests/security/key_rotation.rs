@@ -135,6 +135,23 @@ impl RotatingAgents {
     }
 }
 
+/// As when Kubernetes updates a mounted Secret, pod by pod.
+#[test]
+fn changed_cookie_files_are_used_once_all_agents_have_them() {
+    let rotating = RotatingAgents::start();
+    let keys = |agent: &Agent| agent.status()["keys"].as_array().expect("a list").clone();
+    let old = keys(&rotating.agents[0])[0]["key"].clone();
+    for (host, agent) in (1..).zip(&rotating.agents) {
+        assert!(rotating.agents.iter().all(|agent| keys(agent)[0]["key"] == old));
+        write(&rotating.file(host), &"e3".repeat(32));
+        until("it accepts the new cookie", || keys(agent).len() == 2);
+    }
+    for agent in &rotating.agents {
+        until("it seals with the new cookie", || keys(agent)[0]["key"] != old);
+        assert!(!agent.log().contains("failed authentication"), "{}", agent.log());
+    }
+}
+
 #[test]
 fn one_command_changes_the_cookie_of_all_agents() {
     let mut rotating = RotatingAgents::start();

@@ -69,7 +69,7 @@ impl Agent {
     ///
     /// The caller must keep health checks from running commands and from reaching other hosts.
     pub fn request(&mut self, socket: Socket, bytes: &[u8], limit: Duration) -> Option<u16> {
-        if !self.state.cluster.is_ready(Duration::ZERO) {
+        if self.state.cluster.readiness().is_err_and(|why| why == chisme::NotReady::Stopped) {
             // An earlier request has made the node leave.
             self.state = self.runtime.block_on(start_node());
             (self.control, self.http) = routers(&self.state);

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use chisme_proto::{Endpoints, MemberState, Service};
+use chisme_proto::Service;
 
 use crate::Member;
 
@@ -24,7 +24,7 @@ impl PartialEq for Instance {
         if a.name != b.name || a.session != b.session || a.is_local != b.is_local {
             return false;
         }
-        if a.state != b.state || a.is_busy != b.is_busy {
+        if a.state != b.state || a.is_busy != b.is_busy || a.reachability != b.reachability {
             return false;
         }
         if a.endpoints != b.endpoints || a.record.tags != b.record.tags {
@@ -37,12 +37,14 @@ impl PartialEq for Instance {
 impl Eq for Instance {}
 
 impl Instance {
-    /// Returns the addresses of the service: those of the member, IPv4 first, with the port of the service. Empty
+    /// Returns the addresses of the service: those at which its member answers, IPv4 first, with the port of the service. Empty
     /// if the service has no port.
     pub fn addrs(&self) -> impl Iterator<Item = SocketAddr> + use<> {
         let port = self.service.port;
-        let endpoints = if port == 0 { Endpoints::default() } else { self.member.endpoints };
-        endpoints.iter().map(move |addr| SocketAddr::new(addr.ip(), port))
+        self.member
+            .service_ips()
+            .filter(move |_| port != 0)
+            .map(move |ip| SocketAddr::new(ip, port))
     }
 
     /// Returns the first of [`addrs`](Self::addrs).
@@ -50,8 +52,8 @@ impl Instance {
         self.addrs().next()
     }
 
-    /// Returns whether its member does not answer at the moment. It may be down soon.
-    pub fn is_suspected(&self) -> bool {
-        self.member.state == MemberState::Suspect
+    /// Returns whether calls may fail: its member is suspected, or not known to be reachable from this node.
+    pub fn is_in_doubt(&self) -> bool {
+        self.member.is_in_doubt()
     }
 }

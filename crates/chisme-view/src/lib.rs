@@ -30,7 +30,7 @@ mod health;
 #[cfg(feature = "serde")]
 pub mod json;
 
-pub use chisme_proto::{DownCause, DownReason, Endpoints, Record, Service};
+pub use chisme_proto::{DownCause, DownReason, Endpoints, Reachability, Record, Service};
 pub use context::NodeContext;
 pub use health::Health;
 pub use instance::Instance;

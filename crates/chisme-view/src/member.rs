@@ -1,9 +1,12 @@
 //! One member of the cluster.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use chisme_proto::{DownCause, Endpoints, MemberState, MemberView, NodeName, Record, Session};
+use chisme_proto::{
+    DownCause, Endpoints, MemberState, MemberView, NodeName, Reachability, Record, Session,
+};
 
 use crate::NodeContext;
 
@@ -23,14 +26,18 @@ pub struct Member {
     pub down_cause: Option<DownCause>,
     /// The session, which differs for each start of its process. The greater one has started later.
     pub session: Session,
-    /// The addresses that it advertises.
+    /// Its addresses. If it has services, the first one of each family is where it answers this node.
     pub endpoints: Endpoints,
+    /// Whether it answers this node directly. Only members with services are checked.
+    pub reachability: Reachability,
     /// When it came up, went down or left, by this node's clock. A suspicion does not change it.
     pub since: SystemTime,
     /// Whether it is this node itself.
     pub is_local: bool,
     /// Its tags and services. Empty if the member is not up.
     pub record: Arc<Record>,
+    /// An address of this host, if this node advertises the address of a NAT.
+    pub(crate) host_ip: Option<IpAddr>,
     pub(crate) context: NodeContext,
 }
 
@@ -46,6 +53,8 @@ impl Member {
             down_cause: view.down_cause,
             session: view.session,
             endpoints: view.endpoints,
+            reachability: view.reachability,
+            host_ip: view.host_ip,
             since,
             is_local: false,
             record: view.record,
@@ -78,6 +87,8 @@ impl Member {
             down_cause: None,
             session: Session::new(unix_millis, 0),
             endpoints: Endpoints::default(),
+            reachability: Reachability::Reachable,
+            host_ip: None,
             since: SystemTime::UNIX_EPOCH + Duration::from_millis(unix_millis),
             is_local: false,
             record: Record::nothing(),
@@ -93,6 +104,20 @@ impl Member {
     /// member. That probe may take as many probe periods as there are members. `Cluster::ping` measures at once.
     pub fn rtt(&self) -> Option<Duration> {
         self.context.rtt(self.session)
+    }
+
+    /// Returns whether calls to it may fail: it is suspected, or not known to be [reachable](Self::reachability).
+    pub fn is_in_doubt(&self) -> bool {
+        self.state == MemberState::Suspect || self.reachability != Reachability::Reachable
+    }
+
+    /// Returns the addresses at which this host reaches its services, IPv4 first.
+    pub fn service_ips(&self) -> impl Iterator<Item = IpAddr> + use<> {
+        let endpoints = match self.host_ip {
+            Some(ip) => Endpoints::one((ip, 0).into()),
+            None => self.endpoints,
+        };
+        endpoints.iter().map(|addr| addr.ip())
     }
 
     /// Returns which addresses it has: `ipv4`, `ipv6`, `dual` or `none`.

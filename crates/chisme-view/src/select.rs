@@ -10,7 +10,7 @@
 
 use std::cmp::Reverse;
 
-use chisme_proto::{MemberState, NodeName};
+use chisme_proto::NodeName;
 use rand::RngExt;
 
 use crate::{Instance, Member};
@@ -63,14 +63,14 @@ pub fn oldest<C: Candidate>(candidates: &[C]) -> Option<&C> {
     candidates.iter().min_by_key(|one| (one.member().session, one.member().name.clone()))
 }
 
-/// Returns one candidate at random, in proportion to the weights. Suspected members may not answer, so they are chosen
+/// Returns one candidate at random, in proportion to the weights. Members [in doubt](Member::is_in_doubt) are chosen
 /// only if there are no others. None if all weights are 0.
 ///
 /// The random numbers come from the node whose view the candidates are from, so a simulated run repeats.
 pub fn weighted<C: Candidate>(candidates: &[C]) -> Option<&C> {
     let mut trusted = Vec::new();
     for one in candidates {
-        if one.member().state != MemberState::Suspect {
+        if !one.member().is_in_doubt() {
             trusted.push(one);
         }
     }
@@ -170,7 +170,7 @@ const fn mix(hash: u64) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use chisme_proto::Service;
+    use chisme_proto::{MemberState, Service};
 
     use super::*;
 

@@ -107,7 +107,7 @@ impl Snapshot {
     }
 
     /// Returns the running instances of a service on members that are up: first that of this node,
-    /// then the others by name. Those on suspected members come last, because they may not answer.
+    /// then the others by name. Those [in doubt](Instance::is_in_doubt) come last.
     pub fn instances(&self, service: &str) -> Vec<Instance> {
         let mut instances = Vec::new();
         for member in std::iter::once(self.local()).chain(self.others()) {
@@ -116,7 +116,7 @@ impl Snapshot {
                 instances.push(Instance { member: member.clone(), service: service.clone() });
             }
         }
-        instances.sort_by_key(Instance::is_suspected);
+        instances.sort_by_key(Instance::is_in_doubt);
         instances
     }
 

@@ -34,6 +34,8 @@ async fn main() -> anyhow::Result<()> {
 
     let cookie = Cookie::new(&std::env::var("CHISME_COOKIE").context("set CHISME_COOKIE")?)?;
     let mut builder = Cluster::builder(&name).cookie(cookie);
+    // On Kubernetes the seed lists all pods, so a pod that cannot join must not become ready.
+    builder = builder.require_seeds(std::env::var_os("KUBERNETES_SERVICE_HOST").is_some());
     for seed in args {
         builder = builder.seed(&seed);
     }
@@ -88,11 +90,11 @@ async fn peers(State(cluster): State<Cluster>) -> Json<Vec<String>> {
     Json(cluster.members().into_iter().map(|member| member.name.to_string()).collect())
 }
 
-/// The readiness check: the node has met others, or found nobody for ten seconds.
-async fn ready(State(cluster): State<Cluster>) -> StatusCode {
-    match cluster.is_ready(Duration::from_secs(10)) {
-        true => StatusCode::OK,
-        false => StatusCode::SERVICE_UNAVAILABLE,
+/// The readiness check: the node has joined the cluster, or is its first node.
+async fn ready(State(cluster): State<Cluster>) -> (StatusCode, String) {
+    match cluster.readiness() {
+        Ok(()) => (StatusCode::OK, "ready\n".to_owned()),
+        Err(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")),
     }
 }
 

@@ -67,8 +67,8 @@ pub mod status;
 pub use chisme_proto::{
     Cookie, CookieError, DEFAULT_PORT, Detector, DownCause, DownReason, Encryption, Endpoints,
     IpNet, MAX_RECORD_BYTES, MemberState, Message, NameError, NameKind, NodeName, NodeState,
-    Preset, PublishError, Received, Record, RecordError, Service, ServiceStatus, Session,
-    UnknownName,
+    NotReady, Preset, PublishError, Reachability, Received, Record, RecordError, Service,
+    ServiceStatus, Session, UnknownName,
 };
 #[cfg(feature = "serde")]
 pub use chisme_view::json;

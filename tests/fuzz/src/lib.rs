@@ -17,7 +17,7 @@ use chacha20poly1305::{XChaCha20Poly1305, XNonce};
 use chisme_proto::{
     ClusterName, Command, Config, Contact, Cookie, Encryption, Endpoints, Event, Identity, Input,
     Instant, KeyRing, Kind, LifelineId, Node, NodeName, Output, ProbeId, Received, RequestId,
-    Session, StretchedCookie,
+    SeedPort, Session, StretchedCookie,
 };
 use hkdf::Hkdf;
 use hmac::{Hmac, KeyInit, Mac};
@@ -86,6 +86,8 @@ pub enum Report {
     Seed(u8),
     /// The look-up of the seeds has failed.
     NoSeeds,
+    /// A seed was probed by TCP: which one, and the result.
+    SeedProbed(u8, u8),
 }
 
 /// A running node that knows the others.
@@ -331,6 +333,10 @@ impl Member {
             }
             Report::Seed(number) => Input::SeedsResolved(vec![contact(number)]),
             Report::NoSeeds => Input::SeedsUnanswered(Vec::new()),
+            Report::SeedProbed(number, port) => {
+                let port = *pick(&[SeedPort::Open, SeedPort::Closed, SeedPort::Silent], port);
+                Input::SeedProbed { addr: contact(number).addr, port }
+            }
         })
     }
 

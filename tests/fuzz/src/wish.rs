@@ -50,6 +50,8 @@ pub enum Wish {
     Move(u8),
     /// Add a member without a handshake.
     Assume(u8),
+    /// Accept another cookie.
+    AcceptKey(u8),
 }
 
 impl Wish {
@@ -70,6 +72,7 @@ impl Wish {
                 Command::SetSiblings(vec![Sibling { name: name(number % NAMES), port: 4748 }])
             }
             Self::SetKeys(cookie) => Command::SetKeys(key_ring(cookie)),
+            Self::AcceptKey(cookie) => Command::AcceptKey(key_ring(cookie)),
             Self::Saved(cookie) => Command::SetSaved(key_ring(cookie).id()),
             Self::Edit(how, which, len) => {
                 Command::EditRecord { request, edit: record_edit(how, which, len) }

@@ -25,7 +25,7 @@ spec:
       labels: { app: chisme }
       annotations: { prometheus.io/scrape: "true", prometheus.io/port: "4780" }
     spec:
-      securityContext: { runAsNonRoot: true, seccompProfile: { type: RuntimeDefault } }
+      securityContext: { runAsNonRoot: true, fsGroup: 65532, seccompProfile: { type: RuntimeDefault } }
       containers:
         - name: chisme
           image: chisme
@@ -33,7 +33,12 @@ spec:
           env:
             - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             - { name: CHISME_NAME, value: "$(POD_NAME)@chisme.svc" }
-            - { name: CHISME_COOKIE, valueFrom: { secretKeyRef: { name: chisme, key: cookie } } }
+            - { name: POD_NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
+            # Pod addresses are reused. With a name of its own, the cluster does not merge with another one.
+            - { name: CHISME_CLUSTER, value: "chisme.$(POD_NAMESPACE)" }
+            - { name: CHISME_COOKIE_FILE, value: /etc/chisme-cookie/cookie }
+            # A pod that cannot join stays unready, so a rollout stops instead of splitting the cluster.
+            - { name: CHISME_REQUIRE_SEEDS, value: "true" }
             - { name: CHISME_CONNECT, value: chisme }
             # All addresses, of both families.
             - name: CHISME_HTTP
@@ -49,5 +54,9 @@ spec:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: { drop: [ALL] }
-          volumeMounts: [{ name: run, mountPath: /run/chisme }]
-      volumes: [{ name: run, emptyDir: { medium: Memory } }]
+          volumeMounts:
+            - { name: run, mountPath: /run/chisme }
+            - { name: cookie, mountPath: /etc/chisme-cookie, readOnly: true }
+      volumes:
+        - { name: run, emptyDir: { medium: Memory } }
+        - { name: cookie, secret: { secretName: chisme, defaultMode: 288 } } # mode 0440

@@ -36,7 +36,7 @@ spec:
     metadata:
       labels: { app: billing }
     spec:
-      securityContext: { runAsNonRoot: true, seccompProfile: { type: RuntimeDefault } }
+      securityContext: { runAsNonRoot: true, fsGroup: 65532, seccompProfile: { type: RuntimeDefault } }
       initContainers:
         - name: chisme
           image: chisme
@@ -45,7 +45,12 @@ spec:
           env:
             - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             - { name: CHISME_NAME, value: "$(POD_NAME)@billing.svc" }
-            - { name: CHISME_COOKIE, valueFrom: { secretKeyRef: { name: chisme, key: cookie } } }
+            - { name: POD_NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
+            # Pod addresses are reused. With a name of its own, the cluster does not merge with another one.
+            - { name: CHISME_CLUSTER, value: "billing.$(POD_NAMESPACE)" }
+            - { name: CHISME_COOKIE_FILE, value: /etc/chisme-cookie/cookie }
+            # A pod that cannot join stays unready, so a rollout stops instead of splitting the cluster.
+            - { name: CHISME_REQUIRE_SEEDS, value: "true" }
             - { name: CHISME_CONNECT, value: billing-cluster }
             # All addresses, of both families.
             - name: CHISME_HTTP
@@ -54,7 +59,7 @@ spec:
             - { name: gossip, protocol: UDP, containerPort: 4747 }
             - { name: lifelines, protocol: TCP, containerPort: 4747 }
             - { name: http, protocol: TCP, containerPort: 4780 }
-          startupProbe: { httpGet: { path: /ready, port: http }, periodSeconds: 1, failureThreshold: 30 }
+          startupProbe: { httpGet: { path: /ready, port: http }, periodSeconds: 1, failureThreshold: 300 }
           livenessProbe: { httpGet: { path: /v1/health, port: http } }
           # Kubernetes runs the hooks of all containers first, and stops the service afterwards. Meanwhile the others learn
           # that it takes no new requests.
@@ -67,12 +72,15 @@ spec:
           volumeMounts:
             - { name: run, mountPath: /run/chisme }
             - { name: config, mountPath: /etc/chisme }
+            - { name: cookie, mountPath: /etc/chisme-cookie, readOnly: true }
       containers:
         - name: billing
           image: registry.example.com/billing
           ports: [{ name: billing, protocol: TCP, containerPort: 9002 }]
           readinessProbe: { httpGet: { path: /healthz, port: billing } }
           lifecycle: { preStop: { sleep: { seconds: 2 } } } # Kubernetes 1.30 or later
+          securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
       volumes:
         - { name: run, emptyDir: { medium: Memory } }
         - { name: config, configMap: { name: billing-agent } }
+        - { name: cookie, secret: { secretName: chisme, defaultMode: 288 } } # mode 0440

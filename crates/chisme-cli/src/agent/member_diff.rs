@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use chisme::{DownCause, Endpoints, Event, Member, MemberState, NodeName, Snapshot};
+use chisme::{DownCause, Endpoints, Event, Member, MemberState, NodeName, Reachability, Snapshot};
 
 use crate::api::events::EventKind;
 
@@ -52,6 +52,8 @@ impl MemberDiff {
             | Event::Updated(member)
             | Event::Suspect(member)
             | Event::Busy(member)
+            | Event::Unreachable(member)
+            | Event::Reachable(member)
             | Event::Recovered(member) => self.update(member),
             Event::Down(member) | Event::Left(member) => self.end(member),
             _ => Vec::new(),
@@ -87,6 +89,7 @@ impl MemberDiff {
         let was_suspect =
             before.as_ref().is_some_and(|before| before.state == MemberState::Suspect);
         let was_busy = before.as_ref().is_some_and(|before| before.is_busy);
+        let was_unreachable = before.as_ref().is_some_and(is_unreachable);
         match before {
             None => events.push(EventKind::Up),
             Some(before) => {
@@ -107,6 +110,11 @@ impl MemberDiff {
         }
         if member.is_busy && !was_busy {
             events.push(EventKind::Busy);
+        }
+        match (was_unreachable, is_unreachable(member)) {
+            (false, true) => events.push(EventKind::Unreachable),
+            (true, false) => events.push(EventKind::Reachable),
+            _ => {}
         }
         events.into_iter().map(|event| self.change(event, member)).collect()
     }
@@ -131,6 +139,10 @@ impl MemberDiff {
             n: self.n(),
         }
     }
+}
+
+fn is_unreachable(member: &Member) -> bool {
+    member.reachability == Reachability::Unreachable
 }
 
 #[cfg(test)]

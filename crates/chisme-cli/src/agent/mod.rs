@@ -5,10 +5,12 @@
 //! | all that the parts share, and the status report | `state` |
 //! | services with a lease or a health check | `registry`, `supervised_service`, `checks`, `timeout` |
 //! | tags and services across a restart or SIGHUP | `store`, `reload`, `record_diff` |
+//! | cookie files that change | `cookie_change` |
 //! | what clients follow | `event_log`, `member_diff`, `message_log` |
 //! | what operators read | `notices`, `metrics` |
 
 mod checks;
+pub(crate) mod cookie_change;
 pub(crate) mod event_log;
 mod member_diff;
 pub(crate) mod message_log;

@@ -1,4 +1,4 @@
-//! Handles SIGHUP: reads the settings again and applies the changes to the running node.
+//! Applies changed settings to the running node: all of them after SIGHUP, and the cookies when their files change.
 
 use std::fs;
 use std::path::Path;
@@ -10,6 +10,7 @@ use chisme::{Cluster, Encryption};
 use chisme_proto::RecordEdit;
 use tokio::sync::watch;
 
+use super::cookie_change::{FileVersions, accept_and_wait};
 use super::record_diff::{added_or_changed, edits, missing};
 use super::state::{AgentState, Origins};
 use crate::config::cookie::in_use::Cookies;
@@ -27,7 +28,10 @@ const MAX_AGE_CHECKS: usize = 10;
 pub(crate) struct Reloader {
     settings: Settings,
     cookies: Cookies,
-    /// Makes the agent check its description in the runtime directory, which names the cookie file.
+    /// The versions of the cookie files that were read last.
+    cookie_versions: FileVersions,
+    /// Signals that a cookie file may have changed. It also makes the agent check its description in the runtime directory,
+    /// which names the cookie file.
     dir_changes: watch::Sender<()>,
 }
 
@@ -36,9 +40,72 @@ impl Reloader {
     pub(crate) const fn new(
         settings: Settings,
         cookies: Cookies,
+        cookie_versions: FileVersions,
         dir_changes: watch::Sender<()>,
     ) -> Self {
-        Self { settings, cookies, dir_changes }
+        Self { settings, cookies, cookie_versions, dir_changes }
+    }
+
+    /// Waits until the cookie files have other cookies, and the members are ready for them. Cancel safe.
+    pub(crate) async fn changed_cookies(&mut self, cluster: &Cluster) -> Cookies {
+        let mut changes = self.dir_changes.subscribe();
+        let files = self.settings.cookie_files();
+        loop {
+            let versions = FileVersions::of(&files);
+            if versions == self.cookie_versions {
+                // The sender is in `self`.
+                _ = changes.changed().await;
+                continue;
+            }
+            for path in &files {
+                until_written(path).await;
+            }
+            self.adopt_saved_cookie();
+            let read = Cookies::read(&self.settings.cookie, &self.settings.args);
+            if let Ok(cookies) = &read
+                && cookies.primary != self.cookies.primary
+            {
+                accept_and_wait(cluster, &cookies.primary.cookie).await;
+            }
+            self.cookie_versions = versions;
+            match read {
+                // The files have changed again meanwhile.
+                _ if self.cookie_versions != FileVersions::of(&files) => {}
+                Ok(cookies) => return cookies,
+                Err(problem) => tracing::error!("the cookie in use stays: {problem}"),
+            }
+        }
+    }
+
+    /// Applies the result of [`changed_cookies`](Self::changed_cookies).
+    pub(crate) async fn use_cookies(&mut self, cookies: Cookies, state: &AgentState) {
+        // This fails only if the node has stopped.
+        if let Ok(true) = self.apply_cookies(&cookies, &state.cluster, "changed file").await {
+            _ = state.cluster.refresh_seeds().await;
+            self.keep_cookies(cookies, state).await;
+        }
+    }
+
+    /// The cookie file is compared with what it contained last, not with the key in use: an agent that cannot save cookies must
+    /// not return to its old one when other settings change. Call this before reading, because a member may change the cookie at
+    /// any time.
+    fn adopt_saved_cookie(&mut self) {
+        let saved = self.cookies.file.lock().saved.take();
+        if let Some(saved) = saved {
+            self.cookies.primary.cookie = saved;
+        }
+    }
+
+    /// Remembers the cookies that were read, and their origins.
+    async fn keep_cookies(&mut self, cookies: Cookies, state: &AgentState) {
+        let before = state.origins.lock().keys.clone();
+        let origins = Origins::of(&self.settings, &cookies, &state.cluster, &before).await;
+        *state.origins.lock() = origins;
+        // The node saves its cookies by this copy.
+        let file = Arc::clone(&self.cookies.file);
+        *file.lock() = CookieFile::of(&self.settings.cookie, &self.settings.args);
+        self.cookies = Cookies { file, ..cookies };
+        self.dir_changes.send_replace(());
     }
 
     /// Applies the settings of [`RELOADABLE_SETTINGS`](crate::config::flags::RELOADABLE_SETTINGS), and the tags and services of the file. If anything is
@@ -59,19 +126,13 @@ impl Reloader {
                 "the configuration file has lost {lost}: complete it, or restart the agent if this is on purpose"
             );
         }
-        // Compare the file with what it contained last, not with the key in use: an agent that cannot save cookies must not
-        // return to its old one when other settings change. This comes before reading, because a member may change the
-        // cookie at any time.
-        let saved = self.cookies.file.lock().saved.take();
-        if let Some(saved) = saved {
-            self.cookies.primary.cookie = saved;
-        }
+        self.adopt_saved_cookie();
         let cookies = Cookies::read(&settings.cookie, &settings.args)?;
 
         let cluster = &state.cluster;
         // The record comes first, because the node rejects tags and services that are too large.
         let has_new_record = self.apply_record(&settings, state).await?;
-        let has_new_cookies = self.apply_cookies(&cookies, cluster).await?;
+        let has_new_cookies = self.apply_cookies(&cookies, cluster, "SIGHUP").await?;
         let has_new_encryption = settings.args.encrypt != self.settings.args.encrypt;
         if has_new_encryption {
             cluster.keys().set_encryption(settings.args.encrypt).await?;
@@ -97,16 +158,9 @@ impl Reloader {
         }
         cluster.refresh_seeds().await?;
 
-        let before = state.origins.lock().keys.clone();
-        let origins = Origins::of(&settings, &cookies, cluster, &before).await;
-        *state.origins.lock() = origins;
         state.services.set_file(&settings).await;
         self.settings = settings;
-        // The node saves its cookies by this copy.
-        let file = Arc::clone(&self.cookies.file);
-        *file.lock() = CookieFile::of(&self.settings.cookie, &self.settings.args);
-        self.cookies = Cookies { file, ..cookies };
-        self.dir_changes.send_replace(());
+        self.keep_cookies(cookies, state).await;
         Ok(())
     }
 
@@ -135,15 +189,20 @@ impl Reloader {
         Ok(has_changed)
     }
 
-    /// Applies the cookies. Returns whether they differ from those that the agent has read last.
-    async fn apply_cookies(&self, cookies: &Cookies, cluster: &Cluster) -> anyhow::Result<bool> {
+    /// Applies the cookies. Returns whether they differ from those that the agent has read last. `cause` is for the log.
+    async fn apply_cookies(
+        &self,
+        cookies: &Cookies,
+        cluster: &Cluster,
+        cause: &str,
+    ) -> anyhow::Result<bool> {
         let has_new_primary = cookies.primary != self.cookies.primary;
         if !has_new_primary && cookies.accepted == self.cookies.accepted {
             return Ok(false);
         }
         if !has_new_primary && self.is_replaced(cluster).await {
             tracing::warn!(
-                "SIGHUP: the accepted cookies stay as they are: a member has changed the cookie, and the {} still has the old one; put the new one there first",
+                "{cause}: the accepted cookies stay as they are: a member has changed the cookie, and the {} still has the old one; put the new one there first",
                 cookies.primary.origin
             );
             return Ok(true);
@@ -152,7 +211,7 @@ impl Reloader {
         let accepted = cookies.accepted.iter().map(|found| found.cookie.clone()).collect();
         cluster.keys().set_cookie(cookies.primary.cookie.clone(), accepted).await?;
         cookies.log_origins();
-        tracing::info!("SIGHUP: the cookies are read anew ({})", cookies.primary.origin);
+        tracing::info!("{cause}: the cookies are read anew ({})", cookies.primary.origin);
         Ok(true)
     }
 

@@ -140,6 +140,7 @@ impl AgentState {
             cookie: origins.cookie,
             encrypt: status.node.encryption.to_string(),
             health: self.cluster.health(),
+            not_ready: self.cluster.readiness().err().map(|why| why.to_string()),
             up: snapshot.live(),
             down,
             left,

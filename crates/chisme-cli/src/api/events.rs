@@ -11,8 +11,8 @@ pub(crate) struct EventLine {
     pub(crate) t: u64,
     /// The name of the agent's node.
     pub(crate) node: String,
-    /// `snapshot`, `ready`, `up`, `suspect`, `busy`, `recovered`, `down`, `left`, `updated`, `cut_off`, `reconnected`,
-    /// `name_conflict`, `refused`, `unreached`, `rejected`, `lagged` or `stopped`. Later versions may add others.
+    /// `snapshot`, `ready`, `up`, `suspect`, `busy`, `recovered`, `down`, `left`, `updated`, `unreachable`, `reachable`,
+    /// `cut_off`, `reconnected`, `name_conflict`, `refused`, `unreached`, `rejected`, `lagged` or `stopped`. Later versions may add others.
     #[cfg_attr(test, schema(value_type = String))]
     pub(crate) event: EventKind,
     /// The member that it is about, if any.
@@ -46,6 +46,9 @@ pub(crate) enum EventKind {
     Left,
     /// The addresses, tags or services of a member have changed.
     Updated,
+    /// A member with services is up, but does not answer this agent directly.
+    Unreachable,
+    Reachable,
 
     // The node of the agent
     /// The present view. A client starts with it if it knows no earlier event.

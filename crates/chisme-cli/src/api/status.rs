@@ -51,6 +51,10 @@ pub(crate) struct StatusReport {
     pub(crate) keys: Vec<KeyRow>,
     /// How well the agent is connected.
     pub(crate) health: Health,
+    /// Why the agent is not ready. Absent if it is ready.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schema(nullable = false))]
+    pub(crate) not_ready: Option<String>,
     /// The number of members that are up, including the agent.
     pub(crate) up: usize,
     /// The number of members that are down.
@@ -99,6 +103,8 @@ pub(crate) struct KeyRow {
 pub(crate) struct SeedRow {
     /// The seed as the user wrote it.
     pub(crate) source: String,
+    /// The DNS name with the search domain in which it was found, or else all full names that were tried.
+    pub(crate) full_names: Vec<String>,
     /// `not_asked`, `found`, `no_such_name`, `no_data`, `server_failure`, `timeout`, `not_allowed`, `failed` or `unknown`.
     pub(crate) last: String,
     /// The result as text for the user.
@@ -156,6 +162,7 @@ impl SeedRow {
         };
         Self {
             source: status.source.clone(),
+            full_names: status.full_names.clone(),
             last: last.to_owned(),
             detail,
             at: status.at.map(rfc3339),

@@ -1,15 +1,18 @@
 //! The colours of states and events.
 
-use chisme::Member;
+use chisme::{Member, Reachability};
 use chisme_terminal::{Cell, Colour};
 
 use crate::api::events::EventKind;
 
-/// Returns a cell with the state of a member, and whether it is busy.
+/// Returns a cell with the state of a member, and whether it is busy or unreachable.
 pub(crate) fn member_state(member: &Member) -> Cell {
     let name = member.state.as_str();
     if member.is_busy {
         return Cell::new(format!("{name}, busy"), colour_of(name));
+    }
+    if member.reachability != Reachability::Reachable {
+        return Cell::new(format!("{name}, {}", member.reachability), Some(Colour::Yellow));
     }
     state(name)
 }
@@ -31,8 +34,10 @@ pub(crate) fn event(event: &EventKind, has_colours: bool) -> String {
 /// Returns the colour for the name of a state or an event. Neutral ones have none.
 fn colour_of(name: &str) -> Option<Colour> {
     match name {
-        "alive" | "up" | "recovered" | "reconnected" | "ready" | "running" => Some(Colour::Green),
-        "suspect" | "busy" | "starting" | "draining" | "refused" | "rejected" => {
+        "alive" | "up" | "recovered" | "reachable" | "reconnected" | "ready" | "running" => {
+            Some(Colour::Green)
+        }
+        "suspect" | "busy" | "unreachable" | "starting" | "draining" | "refused" | "rejected" => {
             Some(Colour::Yellow)
         }
         "down" | "failing" | "cut_off" | "name_conflict" => Some(Colour::Red),

@@ -74,6 +74,8 @@ pub(super) fn service_table(instances: &[Instance], has_colours: bool) -> String
             node += " (suspected, busy)";
         } else if member.state == MemberState::Suspect {
             node += " (suspected)";
+        } else if member.is_in_doubt() {
+            node += &format!(" ({})", member.reachability);
         }
         let addrs: Vec<String> = instance.addrs().map(|addr| addr.to_string()).collect();
         let mut metadata = Vec::new();

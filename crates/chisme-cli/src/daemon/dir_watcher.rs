@@ -1,4 +1,5 @@
-//! Tells `siblings` and `control_socket` when to read the runtime directory again.
+//! Tells `siblings` and `control_socket` when to read the runtime directory again, and the reloader when to check the cookie
+//! files. They share one inotify instance, because a user has only 128.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -19,27 +20,29 @@ const MIN_INTERVAL: Duration = Duration::from_secs(2);
 /// The longest time between two reads. Some changes cause no event, such as a killed sibling or a renamed parent directory.
 const MAX_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Starts a task that signals possible changes of the runtime directory. `named` is the directory that the user has named.
+/// Starts a task that signals possible changes of the runtime directory and of `files`. `named` is the directory that the user
+/// has named.
 ///
 /// Call this before the node opens its sockets. The kernel closes the files of a killed process from the highest descriptor
 /// down, and closing an inotify instance takes milliseconds, which must not delay the lifelines.
-pub(super) fn follow(named: Option<PathBuf>) -> watch::Sender<()> {
+pub(super) fn follow(named: Option<PathBuf>, files: Vec<PathBuf>) -> watch::Sender<()> {
     let changes = watch::Sender::new(());
     let dirs = DirWatch::new().inspect_err(|error| {
         tracing::debug!(%error, "polling the runtime directory, because it cannot be watched");
     });
-    tokio::spawn(signal_changes(dirs.ok(), named, changes.clone()));
+    tokio::spawn(signal_changes(dirs.ok(), named, files, changes.clone()));
     changes
 }
 
 async fn signal_changes(
     dirs: Option<DirWatch>,
     named: Option<PathBuf>,
+    files: Vec<PathBuf>,
     changes: watch::Sender<()>,
 ) {
     let mut has_changed = true;
     loop {
-        let watching = dirs.as_ref().filter(|dirs| add_watches(dirs, named.as_deref()));
+        let watching = dirs.as_ref().filter(|dirs| add_watches(dirs, named.as_deref(), &files));
         changes.send_replace(());
         let Some(dirs) = watching else {
             sleep(MIN_INTERVAL).await;
@@ -59,7 +62,13 @@ async fn signal_changes(
 }
 
 /// Watches the runtime directory, which is created if it is missing. Returns false if that fails.
-fn add_watches(dirs: &DirWatch, named: Option<&Path>) -> bool {
+fn add_watches(dirs: &DirWatch, named: Option<&Path>, files: &[PathBuf]) -> bool {
+    for file in files {
+        // Kubernetes replaces a link beside the file, and an editor may replace the target of a link.
+        for path in [std::path::absolute(file), file.canonicalize()].into_iter().flatten() {
+            _ = dirs.add(path.parent().unwrap_or(&path));
+        }
+    }
     if named.is_none() {
         // The default directory moves when the user logs in. A host without login sessions lacks these parents.
         for parent in session_parents() {
@@ -84,7 +93,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn directory_is_polled_without_inotify() {
         let (sender, mut changes) = watch::channel(());
-        tokio::spawn(signal_changes(None, None, sender));
+        tokio::spawn(signal_changes(None, None, Vec::new(), sender));
         let start = Instant::now();
         for _ in 0..3 {
             changes.changed().await.expect("the task runs");

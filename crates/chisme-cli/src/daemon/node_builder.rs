@@ -53,6 +53,7 @@ pub(super) fn builder(settings: &Settings, record: &Record, cookies: &Cookies) -
         .cluster_name(args.cluster.as_str())
         .resolver(ResolverSettings::with_nameservers(args.dns_server.clone()))
         .detector(args.preset.detector())
+        .require_seeds(args.require_seeds)
         .lifelines(args.lifelines)
         .encryption(args.encrypt);
     if let Some(members) = args.max_members {

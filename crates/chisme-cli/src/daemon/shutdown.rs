@@ -55,6 +55,10 @@ pub(super) async fn until_stopped(
                 reason => Err(Ended::Unknown(reason)),
             },
             request = signals.next() => request,
+            cookies = reloader.changed_cookies(&state.cluster) => {
+                reloader.use_cookies(cookies, state).await;
+                continue;
+            }
         };
         match (request, leaving_since) {
             (SignalRequest::Reload, _) => reloader.reload(state).await,

@@ -19,6 +19,7 @@ use super::peer_marker::PeerMarker;
 use super::shutdown::{Ended, exit_code, until_stopped};
 use super::siblings::Siblings;
 use super::{address_changes, dir_watcher};
+use crate::agent::cookie_change::FileVersions;
 use crate::agent::event_log::EventLog;
 use crate::agent::message_log::MessageLog;
 use crate::agent::metrics::Metrics;
@@ -58,6 +59,8 @@ pub(crate) fn run(words: &[OsString]) -> anyhow::Result<ExitCode> {
     die_with_parent();
     disable_core_dumps();
     let settings = Settings::load(words)?;
+    // Before the files are read, so that no change is missed.
+    let versions = FileVersions::of(&settings.cookie_files());
     let cookies = Cookies::read(&settings.cookie, &settings.args)?;
 
     let log = logging::start(settings.args.log.clone())?;
@@ -70,7 +73,7 @@ pub(crate) fn run(words: &[OsString]) -> anyhow::Result<ExitCode> {
     // No other user can read the files that the agent creates.
     rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o077));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let ended = runtime.block_on(run_node(settings, cookies, stdout.clone()));
+    let ended = runtime.block_on(run_node(settings, cookies, versions, stdout.clone()));
     if let Some(stdout) = stdout {
         stdout.flush(FLUSH_TIMEOUT);
     }
@@ -82,6 +85,7 @@ pub(crate) fn run(words: &[OsString]) -> anyhow::Result<ExitCode> {
 async fn run_node(
     settings: Settings,
     cookies: Cookies,
+    cookie_versions: FileVersions,
     stdout: Option<LogWriter>,
 ) -> anyhow::Result<ExitCode> {
     let mut signals = Signals::listen().context("cannot listen to signals")?;
@@ -96,7 +100,7 @@ async fn run_node(
 
     // The node, with what was set before the last restart
     let cluster_name = settings.args.cluster.to_string();
-    let dir_changes = dir_watcher::follow(runtime_dir.clone());
+    let dir_changes = dir_watcher::follow(runtime_dir.clone(), settings.cookie_files());
     let changes = dir_changes.subscribe();
     let mut siblings =
         Siblings::new(runtime_dir.clone(), settings.name.clone(), cluster_name.clone());
@@ -172,7 +176,7 @@ async fn run_node(
     let systemd = tokio::spawn(systemd::notify(state.cluster.clone()));
 
     let (places, bound) = (settings.args.bind.clone(), settings.bind.clone());
-    let mut reloader = reload::Reloader::new(settings, cookies, dir_changes);
+    let mut reloader = reload::Reloader::new(settings, cookies, cookie_versions, dir_changes);
     let ended = tokio::select! {
         ended = until_stopped(&state, &mut signals, &mut reloader) => ended,
         addr = address_changes::wait_for_other_bind(&places, &bound) => Err(Ended::Moved(addr)),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use chisme::{Member, MemberState, Service, ServiceStatus, Snapshot};
+use chisme::{Member, Service, ServiceStatus, Snapshot};
 
 use super::names;
 
@@ -34,7 +34,7 @@ struct Offered {
 pub(super) struct Instance<'a> {
     pub(super) member: &'a Member,
     pub(super) service: &'a Service,
-    /// The priority of its SRV record: 1 if it is near, 2 if not, 3 if its member is suspected.
+    /// The priority of its SRV record: 1 if it is near, 2 if not, 3 if its member is suspected or unreachable.
     pub(super) priority: u16,
     /// The place among instances of the same priority: the smallest comes first.
     sort_key: f64,
@@ -121,7 +121,7 @@ impl Directory {
 
     fn priority(&self, member: &Member) -> u16 {
         let home = self.snapshot.local().zone();
-        if member.state == MemberState::Suspect {
+        if member.is_in_doubt() {
             3
         } else if home.is_none() || member.zone() == home {
             1

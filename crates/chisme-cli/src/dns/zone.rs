@@ -124,8 +124,8 @@ impl Zone {
         match content {
             Content::Members => {
                 let members = directory.member(name)?;
-                let addrs = members.iter().flat_map(|member| member.endpoints.iter());
-                Some(addresses(addrs.map(|addr| addr.ip()), kind, most))
+                let addrs = members.iter().flat_map(|member| member.service_ips());
+                Some(addresses(addrs, kind, most))
             }
             Content::Services if kind == RecordType::SRV => {
                 let instances = directory.instances(name)?;
@@ -134,8 +134,8 @@ impl Zone {
             }
             Content::Services => {
                 let instances = directory.instances(name)?;
-                let addrs = instances.iter().flat_map(|one| one.member.endpoints.iter());
-                Some(addresses(addrs.map(|addr| addr.ip()), kind, most))
+                let addrs = instances.iter().flat_map(|one| one.member.service_ips());
+                Some(addresses(addrs, kind, most))
             }
         }
     }
@@ -143,7 +143,7 @@ impl Zone {
     /// Returns where to reach an instance. None if it has no port or no address.
     fn target(&self, instance: &Instance<'_>) -> Option<Target> {
         let Instance { member, service, priority, .. } = instance;
-        let addrs: Vec<IpAddr> = member.endpoints.iter().map(|addr| addr.ip()).collect();
+        let addrs: Vec<IpAddr> = member.service_ips().collect();
         if service.port == 0 || addrs.is_empty() {
             return None;
         }

@@ -2,7 +2,7 @@
 
 use std::hash::{Hash, Hasher};
 
-use chisme::{Member, MemberState, Service, Snapshot};
+use chisme::{Member, Service, Snapshot};
 
 use super::json_list::InstanceKey;
 
@@ -14,8 +14,8 @@ pub(super) struct Entry<'a> {
     key: InstanceKey,
 }
 
-/// Returns the entries of one service, or of all, sorted by member. Those on suspected members come last, because they may not
-/// answer. All agents that see the same members return the same list.
+/// Returns the entries of one service, or of all, sorted by member. Those in doubt come last, because they may not answer.
+/// All agents that see the same members return the same list.
 pub(super) fn entries<'a>(snapshot: &'a Snapshot, name: Option<&str>) -> Vec<Entry<'a>> {
     let mut entries = Vec::new();
     for (member_index, member) in snapshot.members().iter().enumerate() {
@@ -26,7 +26,7 @@ pub(super) fn entries<'a>(snapshot: &'a Snapshot, name: Option<&str>) -> Vec<Ent
             }
         }
     }
-    entries.sort_by_key(|entry| entry.member.state == MemberState::Suspect);
+    entries.sort_by_key(|entry| entry.member.is_in_doubt());
     entries
 }
 
@@ -40,8 +40,8 @@ impl Hash for Entry<'_> {
     fn hash<H: Hasher>(&self, state: &mut H) {
         let Self { member, service, .. } = self;
         member.name.as_str().hash(state);
-        for addr in member.endpoints.iter() {
-            addr.ip().hash(state);
+        for ip in member.service_ips() {
+            ip.hash(state);
         }
         member.record.tags.hash(state);
         service.name.hash(state);
@@ -55,7 +55,7 @@ impl Hash for Entry<'_> {
 
 #[cfg(test)]
 mod tests {
-    use chisme::Record;
+    use chisme::{MemberState, Record};
 
     use super::*;
 

@@ -17,7 +17,7 @@ mod sys {
     /// The maximum number of events that are discarded at once: the default length of the kernel's queue.
     const MAX_EVENTS: usize = 16_384;
 
-    /// Reports when entries of directories are created, renamed or removed.
+    /// Reports when entries of directories are created, written, renamed or removed.
     pub(crate) struct DirWatch(AsyncFd<OwnedFd>);
 
     impl DirWatch {
@@ -29,7 +29,10 @@ mod sys {
 
         /// Watches a directory until it is removed. Adding it again changes nothing.
         pub(crate) fn add(&self, dir: &Path) -> io::Result<()> {
-            let entries = WatchFlags::CREATE | WatchFlags::DELETE | WatchFlags::MOVE;
+            let entries = WatchFlags::CREATE
+                | WatchFlags::CLOSE_WRITE
+                | WatchFlags::DELETE
+                | WatchFlags::MOVE;
             let itself = WatchFlags::DELETE_SELF | WatchFlags::MOVE_SELF;
             inotify::add_watch(&self.0, dir, entries | itself)?;
             Ok(())

@@ -68,6 +68,8 @@ pub(crate) enum Timer {
     Quorum,
     /// Users hear of the new path of a member.
     Paths,
+    /// A member with services is probed at all its addresses.
+    Reachability,
 }
 
 /// A timer that is set.
@@ -82,7 +84,15 @@ struct SetTimer {
 impl Timer {
     /// Returns whether the timer belongs to the failure detector.
     pub(crate) const fn judges_others(self) -> bool {
-        matches!(self, Self::Probe | Self::Relays | Self::Gossip | Self::Verifier | Self::Quorum)
+        matches!(
+            self,
+            Self::Probe
+                | Self::Relays
+                | Self::Gossip
+                | Self::Verifier
+                | Self::Quorum
+                | Self::Reachability
+        )
     }
 
     /// Returns whether the timer only spreads what this node knows. The others may conclude something from silence.

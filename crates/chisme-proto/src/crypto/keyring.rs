@@ -122,6 +122,13 @@ impl KeyRing {
         self.primary.id
     }
 
+    /// Returns this ring with the sealing key of `other` among its accepted keys.
+    pub(crate) fn also_accepting(&self, other: Self) -> Self {
+        let mut ring = self.clone();
+        ring.accepted = vec![other.primary];
+        ring.succeeding(self.clone())
+    }
+
     /// Returns this ring with the encryption and all keys of the one `before` it: peers may use any of them until they
     /// have been told of the new one. Only [`revoke`](Self::revoke) closes a key. Beyond [`MAX_KEPT_KEYS`] the
     /// oldest keys go.

@@ -40,6 +40,8 @@ pub enum Command {
     Encrypt(Encryption),
     /// Seal with the first key of this ring from now on. All earlier keys still open datagrams.
     SetKeys(KeyRing),
+    /// Also open datagrams with the first key of this ring. The key that seals stays.
+    AcceptKey(KeyRing),
     /// The next start of this process finds the cookie of this key: [`KeyReport::saved`](crate::KeyReport::saved).
     SetSaved(KeyId),
     /// Change the keys of all members: [`Output::KeysChanged`].

@@ -1,12 +1,12 @@
 //! What a node tells its embedder of the members and of itself.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use super::Refusal;
 use crate::{
     Counters, DownCause, Encryption, Endpoints, Instant, KeyStatus, MemberState, NodeName,
-    NodeState, Record, Rejection, Session,
+    NodeState, NotReady, Reachability, Record, Rejection, Session,
 };
 
 /// The limit of source addresses with reports of their own about rejected datagrams.
@@ -22,8 +22,12 @@ pub struct MemberView {
     pub state: MemberState,
     /// The run of its process. A restart begins a new one.
     pub session: Session,
-    /// The addresses that it names. The first one of each family is the one to try first.
+    /// Its addresses. Its services are offered at the first one of each family, which is where it answers this node.
     pub endpoints: Endpoints,
+    /// Whether it answers this node directly.
+    pub reachability: Reachability,
+    /// Only for this node itself, if it advertises the address of a NAT: an address that its own host has.
+    pub host_ip: Option<IpAddr>,
     /// Whether it is suspected, and the kernel of its host answers this node: the process is busy, and may come back.
     pub is_busy: bool,
     /// Whether it is shown as left although it has not announced its exit: a user has removed it, or this node has lost its
@@ -45,6 +49,8 @@ impl MemberView {
             state: MemberState::Alive,
             session,
             endpoints,
+            reachability: Reachability::Reachable,
+            host_ip: None,
             is_busy: false,
             is_forgotten: false,
             down_cause: None,
@@ -74,6 +80,10 @@ pub enum Event {
     Left(MemberView),
     /// The endpoints or the record of a member have changed while it was up.
     Updated(MemberView),
+    /// A member with services is up, but answers this node at none of its addresses.
+    Unreachable(MemberView),
+    /// An unreachable member answers this node directly again.
+    Reachable(MemberView),
     /// The endpoints or the record of this node have changed.
     SelfUpdated(MemberView),
     /// Members are missing, and nobody answers this node: it may be cut off.
@@ -128,6 +138,8 @@ pub struct Connectivity {
     pub state: NodeState,
     /// Whether a node has refused this one, or it has lost its name, and none has let it in since.
     pub is_refused: bool,
+    /// Why the node is joining. None in every other state.
+    pub not_ready: Option<NotReady>,
 }
 
 /// The counters and sizes of a node at one moment.

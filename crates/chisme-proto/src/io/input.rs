@@ -39,6 +39,24 @@ pub enum Input<'a> {
     /// The answer to [`Output::ResolveSeeds`] if a seed gave no answer: the addresses that are known nevertheless. They are
     /// no evidence that this node is the [first](crate::NodeState::First).
     SeedsUnanswered(Vec<Contact>),
+    /// The answer to [`Output::ProbeSeed`].
+    SeedProbed {
+        /// The address from the output.
+        addr: SocketAddr,
+        /// The result of the connection attempt.
+        port: SeedPort,
+    },
     /// The moment of [`Node::poll_timeout`](crate::Node::poll_timeout) has come.
     Timeout,
+}
+
+/// The result of a TCP connection attempt to a seed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SeedPort {
+    /// A process has accepted the connection.
+    Open,
+    /// The host is up, and has refused the connection.
+    Closed,
+    /// The host has not answered.
+    Silent,
 }

@@ -78,6 +78,9 @@ pub enum Output {
     /// Look the seeds up and answer with [`Input::SeedsResolved`](crate::Input::SeedsResolved), or with
     /// [`Input::SeedsUnanswered`](crate::Input::SeedsUnanswered).
     ResolveSeeds,
+    /// Open a TCP connection to a seed that does not answer, close it at once, and answer with
+    /// [`Input::SeedProbed`](crate::Input::SeedProbed). Without that answer, the node keeps waiting for the seed.
+    ProbeSeed(SocketAddr),
     /// The answer to [`Command::Connect`](crate::Command::Connect).
     Connected {
         /// The number of the request.

@@ -18,7 +18,9 @@ use crate::{ContactResult, NodeName, Output, Refusal, RequestId, Session};
 const HELLO_WAITS_MS: [u64; 5] = [200, 300, 500, 1000, 1000];
 /// The same for a seed. If its host is overloaded, it may need seconds to answer, and each further Hello makes it slower.
 const SEED_WAITS_MS: [u64; 6] = [200, 300, 500, 1000, 2000, 4000];
-/// The same for a member that is missing. The node dials it again soon enough.
+/// With this Hello, a node that is alone also probes the seed by TCP, to learn whether a process runs there.
+const HELLOS_BEFORE_SEED_PROBE: usize = 3;
+/// The waits for a member that is missing. The node dials it again soon enough.
 const RECONNECT_WAITS_MS: [u64; 2] = [200, 300];
 /// The waits after each Proof. The last is longer, because the other side may first have to ask an old holder of
 /// this node's name.
@@ -50,6 +52,8 @@ pub(super) enum DialReason {
     Seed,
     /// A member that is down, or has left a short time ago.
     Reconnect,
+    /// A port after that of a seed, whose own port is closed.
+    NextPort,
 }
 
 /// The datagram that is sent until it is answered.
@@ -157,7 +161,7 @@ impl Join {
             (Stage::Proof { .. }, _) => &PROOF_WAITS_MS,
             (Stage::Hello, DialReason::Connect(_)) => &HELLO_WAITS_MS,
             (Stage::Hello, DialReason::Seed) => &SEED_WAITS_MS,
-            (Stage::Hello, DialReason::Reconnect) => &RECONNECT_WAITS_MS,
+            (Stage::Hello, DialReason::Reconnect | DialReason::NextPort) => &RECONNECT_WAITS_MS,
         };
         let Some(&wait) = waits.get(attempt.tries) else {
             return self.end_attempt(nonce, ContactResult::NoAnswer, cx);
@@ -165,6 +169,12 @@ impl Join {
         attempt.tries += 1;
         cx.timers.set(Timer::Dial(nonce), cx.now + Duration::from_millis(wait));
         attempt.send(nonce, cx);
+        let is_silent_seed = attempt.dial_reason == DialReason::Seed
+            && matches!(attempt.stage, Stage::Hello)
+            && attempt.tries == HELLOS_BEFORE_SEED_PROBE;
+        if is_silent_seed && cx.members.up() == 0 {
+            cx.output(Output::ProbeSeed(attempt.addr));
+        }
     }
 
     /// A peer has answered a Hello of this node. PROTOCOL.md lists the cases under "Joining".
@@ -246,6 +256,7 @@ impl Join {
         if let Some(reason) = refusals::incompatibility(peer, ack.versions, cx) {
             let refusal = refusals::to_wire(&reason, ack.nonce, ack.challenge, cx);
             cx.send(peer.from, peer.session, Body::Refused(refusal));
+            self.was_refused = true;
             refusals::report_refusal_sent(peer.from, reason.clone(), cx);
             return self.end_attempt(ack.nonce, ContactResult::Refused(reason), cx);
         }
@@ -291,7 +302,6 @@ impl Join {
     ) -> bool {
         let reason = refusals::from_wire(body, peer, cx);
         if self.secret.holds(&body.challenge, peer, cx.now) {
-            self.was_refused = true;
             refusals::report_refusal_received(peer.from, reason, cx);
             return false;
         }
@@ -319,7 +329,8 @@ impl Join {
         let Some(attempt) = self.attempts.remove(&nonce) else { return };
         cx.timers.clear(Timer::Dial(nonce));
         match attempt.dial_reason {
-            DialReason::Seed | DialReason::Reconnect => {}
+            DialReason::Seed => self.seeds.dial_ended(attempt.addr, &result),
+            DialReason::Reconnect | DialReason::NextPort => {}
             DialReason::Connect(id) => self.request_attempt_ended(id, nonce, &attempt, result, cx),
         }
     }
@@ -349,7 +360,7 @@ impl Attempt {
         let may_be_elsewhere = match self.dial_reason {
             DialReason::Reconnect => self.tries == 2,
             DialReason::Seed => self.tries == 5,
-            DialReason::Connect(_) => false,
+            DialReason::Connect(_) | DialReason::NextPort => false,
         };
         if may_be_elsewhere {
             // The node that gets this dials this one. The answer does not count.

@@ -3,6 +3,8 @@
 //! If a member answers the handshake, the verifier probes it, and it refutes the Down with a higher incarnation. So two
 //! halves of a partition become one cluster again. The longer a member is missing, the less often it is dialled.
 
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use rand::RngExt;
@@ -38,11 +40,13 @@ pub(crate) fn on_change(change: &StatusChange, cx: &mut Context<'_>) {
 }
 
 /// Dials a random member that is missing. The more nodes there are, the more rarely each of them does so.
-pub(crate) fn due(cx: &mut Context<'_>) {
+///
+/// `vacant_seeds` are the seed addresses at which no member is up.
+pub(crate) fn due(vacant_seeds: &BTreeSet<SocketAddr>, cx: &mut Context<'_>) {
     let now = cx.now;
     let members = cx.members;
     let missing: Vec<&Entry> =
-        members.gone().filter(|entry| should_reconnect(entry, now)).collect();
+        members.gone().filter(|entry| should_reconnect(entry, vacant_seeds, now)).collect();
     let Some(shortest) = missing.iter().map(|entry| interval_for(entry, now)).min() else {
         // The next member that is missing sets the timer to an earlier time.
         if cx.members.tombstones() > 0 {
@@ -66,10 +70,14 @@ pub(crate) fn due(cx: &mut Context<'_>) {
     }
 }
 
-fn should_reconnect(entry: &Entry, now: Instant) -> bool {
+fn should_reconnect(entry: &Entry, vacant_seeds: &BTreeSet<SocketAddr>, now: Instant) -> bool {
     match entry.state() {
         MemberState::Down => true,
-        MemberState::Left => now - entry.since < RESTART_WINDOW,
+        MemberState::Left if now - entry.since < RESTART_WINDOW => true,
+        // A seed that has rebooted may know nobody else. Without this, it stays alone for 21 to 35 s.
+        MemberState::Left => {
+            entry.endpoints().all().chain(entry.path()).any(|addr| vacant_seeds.contains(&addr))
+        }
         MemberState::Alive | MemberState::Suspect => false,
     }
 }

@@ -30,6 +30,19 @@ pub(super) struct AddressSet {
     pub(super) published_path: Option<SocketAddr>,
     /// The last other address from which a datagram of this process came, and when.
     pub(super) seen: Option<(SocketAddr, Instant)>,
+    /// Whether the member has answered at its first IPv6 address, which need not be its path.
+    pub(super) is_ipv6_verified: bool,
+    /// Whether the last check of its reachability has failed.
+    pub(super) is_unreachable: bool,
+}
+
+impl AddressSet {
+    /// The member names other addresses. What was known of those that it has given up does not count any more.
+    pub(super) fn set_endpoints(&mut self, endpoints: Endpoints) {
+        let old = std::mem::replace(&mut self.endpoints, endpoints);
+        self.published_path.take_if(|path| old.contains(*path) && !endpoints.contains(*path));
+        self.is_ipv6_verified &= old.v6 == endpoints.v6;
+    }
 }
 
 impl From<AddressSet> for Addresses {
@@ -49,7 +62,12 @@ impl From<AddressSet> for Addresses {
 fn simple(named: SocketAddrV4, is_path: bool) -> AddressSet {
     let named = SocketAddr::V4(named);
     let path = if is_path { Some(named) } else { None };
-    AddressSet { endpoints: Endpoints::one(named), path, published_path: path, seen: None }
+    AddressSet {
+        endpoints: Endpoints::one(named),
+        path,
+        published_path: path,
+        ..AddressSet::default()
+    }
 }
 
 impl Addresses {
@@ -98,7 +116,13 @@ mod tests {
             for path in [None, Some(v4), Some(other)] {
                 for published_path in [None, Some(v4)] {
                     for seen in [None, Some((other, Instant::from_nanos(7)))] {
-                        let all = AddressSet { endpoints, path, published_path, seen };
+                        let all = AddressSet {
+                            endpoints,
+                            path,
+                            published_path,
+                            seen,
+                            ..AddressSet::default()
+                        };
                         let stored = Addresses::from(all);
                         simple += usize::from(matches!(stored, Addresses::Simple { .. }));
                         assert_eq!(stored.all(), all);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::addresses::{AddressSet, Addresses};
 use crate::types::{Id, Index, NameHash, ShortId, Status};
 use crate::wire::{Origin, Published, Update};
-use crate::{Endpoints, Instant, MemberState, NodeName, Session};
+use crate::{Endpoints, Instant, MemberState, NodeName, Reachability, Session};
 
 /// Whether the endpoints of a member belong to its present incarnation. A member that moves raises its incarnation, and that
 /// may arrive before the broadcast with the new endpoints.
@@ -70,7 +70,7 @@ impl Entry {
         if let Some(endpoints) = endpoints
             && (is_newer || self.endpoints().is_empty())
         {
-            self.change_addresses(|all| all.endpoints = endpoints);
+            self.change_addresses(|all| all.set_endpoints(endpoints));
         }
         if is_newer {
             self.endpoints_state = match endpoints {
@@ -163,21 +163,68 @@ impl Entry {
 
     /// Returns the endpoints of the member in the order in which it answers this node.
     pub(crate) fn reachable(&self) -> Endpoints {
-        self.reachable_on(self.path())
+        self.path().map_or(self.endpoints(), |path| self.named_on(path))
     }
 
-    /// Returns the endpoints for users, so that the first ones answer: they are on `path`, if the member names it.
-    pub(super) fn reachable_on(&self, path: Option<SocketAddr>) -> Endpoints {
+    /// Returns the endpoints for users, so that the first ones answer: the services of the member are offered there.
+    pub(super) fn offered_on(&self, path: Option<SocketAddr>) -> Endpoints {
         let mut endpoints = self.endpoints();
-        let Some(path) = path.filter(|path| endpoints.contains(*path)) else { return endpoints };
-        endpoints.prefer(path);
-        if path.is_ipv6()
-            && let Some(silent) = endpoints.v4.take()
+        let Some(path) = path else { return endpoints };
+        if !self.has_services() {
+            return self.named_on(path);
+        }
+        endpoints.put_first(path);
+        if !self.addresses.all().is_ipv6_verified
+            && path.is_ipv4()
+            && let Some(unverified) = endpoints.v6.take()
         {
-            // IPv4 is asked first, and has not answered.
-            endpoints.add_last(silent.into());
+            endpoints.add_last(unverified.into());
         }
         endpoints
+    }
+
+    /// Returns the endpoints that the member names, with `path` first if it is one of them.
+    fn named_on(&self, path: SocketAddr) -> Endpoints {
+        let mut endpoints = self.endpoints();
+        if endpoints.contains(path) {
+            endpoints.put_first(path);
+        }
+        endpoints
+    }
+
+    pub(crate) fn has_services(&self) -> bool {
+        self.record.as_ref().is_some_and(|known| !known.record.services.is_empty())
+    }
+
+    /// Returns whether the last check of its reachability has failed.
+    pub(crate) fn is_unreachable(&self) -> bool {
+        self.addresses.all().is_unreachable
+    }
+
+    /// Returns whether a probe could change where the services of a member with several addresses are offered.
+    pub(crate) fn has_unverified_address(&self) -> bool {
+        let all = self.addresses.all();
+        match all.path {
+            None => all.endpoints.all().count() > 1,
+            Some(path) => path.is_ipv4() && all.endpoints.v6.is_some() && !all.is_ipv6_verified,
+        }
+    }
+
+    pub(crate) fn reachability(&self) -> Reachability {
+        self.reachability_on(self.published_path())
+    }
+
+    pub(super) fn reachability_on(&self, path: Option<SocketAddr>) -> Reachability {
+        if !self.has_services() {
+            return Reachability::Reachable;
+        }
+        if self.is_unreachable() {
+            return Reachability::Unreachable;
+        }
+        if path.is_none() && self.endpoints().all().count() > 1 {
+            return Reachability::Unverified;
+        }
+        Reachability::Reachable
     }
 
     pub(crate) fn origin(&self) -> Origin {

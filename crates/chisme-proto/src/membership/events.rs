@@ -1,6 +1,6 @@
 //! Membership events: what users are told when the view of a member changes.
 
-use crate::{DownCause, Event, MemberState, MemberView, Record};
+use crate::{DownCause, Event, MemberState, MemberView, Reachability, Record};
 
 /// Returns the events that lead from one view of a member to the next.
 pub(super) fn events(old: Option<MemberView>, new: MemberView) -> Vec<Event> {
@@ -12,6 +12,7 @@ pub(super) fn events(old: Option<MemberView>, new: MemberView) -> Vec<Event> {
             events.push(Event::Down(MemberView {
                 state: MemberState::Down,
                 is_busy: false,
+                reachability: Reachability::default(),
                 down_cause: Some(DownCause::restarted()),
                 since: new.since,
                 record: Record::nothing(),
@@ -51,8 +52,16 @@ fn events_after_up(old: &MemberView, new: MemberView) -> Vec<Event> {
         MemberState::Alive | MemberState::Suspect => {}
     }
     let mut events = Vec::new();
+    let changed = MemberView { state: old.state, ..new.clone() };
     if old.endpoints != new.endpoints {
-        events.push(Event::Updated(MemberView { state: old.state, ..new.clone() }));
+        events.push(Event::Updated(changed.clone()));
+    }
+    match (old.reachability, new.reachability) {
+        (before, now) if before == now => {}
+        (_, Reachability::Unreachable) => events.push(Event::Unreachable(changed)),
+        (Reachability::Unreachable, _) => events.push(Event::Reachable(changed)),
+        _ if events.is_empty() => events.push(Event::Updated(changed)),
+        _ => {}
     }
     match (old.state, new.state) {
         (MemberState::Alive, MemberState::Suspect) => events.push(Event::Suspect(new)),

@@ -19,7 +19,8 @@ use super::{Churn, Entry};
 use crate::types::{BucketSet, Digests, Id, Index, NameHash, Progress, ShortId, Status};
 use crate::wire::{Published, Update};
 use crate::{
-    DownCause, Endpoints, Event, Instant, MemberState, MemberView, NodeName, Record, Session,
+    DownCause, Endpoints, Event, Instant, MemberState, MemberView, NodeName, Reachability, Record,
+    Session,
 };
 
 /// How often a random member is drawn until its path is known.
@@ -375,7 +376,7 @@ impl Members {
             return Vec::new();
         }
         let old_view = self.view(entry);
-        self.change_addresses(id, |addresses| addresses.endpoints = all);
+        self.change_addresses(id, |addresses| addresses.set_endpoints(all));
         if let Some(entry) = self.at_mut(id.index)
             && entry.endpoints_state == EndpointsState::Older
         {
@@ -398,8 +399,8 @@ impl Members {
         if entry.path() == Some(path) {
             return false;
         }
-        let changes_view =
-            entry.reachable_on(Some(path)) != entry.reachable_on(entry.published_path());
+        let changes_view = entry.offered_on(Some(path)) != entry.offered_on(entry.published_path())
+            || entry.reachability_on(Some(path)) != entry.reachability();
         let better_may_follow = entry.endpoints().rank(path) > 0;
         self.change_addresses(id, |all| {
             all.path = Some(path);
@@ -413,9 +414,41 @@ impl Members {
 
     /// Users may know the path of a member now. Returns what they are told.
     pub(crate) fn publish_path(&mut self, id: &Id, now: Instant) -> Vec<Event> {
+        self.publish_addresses(id, now, |all| all.published_path = all.path)
+    }
+
+    /// A member has answered at this address. Returns what users are told.
+    pub(crate) fn verify_address(&mut self, id: &Id, addr: SocketAddr, now: Instant) -> Vec<Event> {
+        let first = self.exactly(id).and_then(|entry| entry.endpoints().of_family(addr));
+        if addr.is_ipv4() || first != Some(addr) {
+            return Vec::new();
+        }
+        self.publish_addresses(id, now, |all| all.is_ipv6_verified = true)
+    }
+
+    /// A member has answered this node directly. Returns what users are told.
+    pub(crate) fn set_reachable(&mut self, id: &Id, now: Instant) -> Vec<Event> {
+        if !self.exactly(id).is_some_and(Entry::is_unreachable) {
+            return Vec::new();
+        }
+        self.publish_addresses(id, now, |all| all.is_unreachable = false)
+    }
+
+    /// A member has answered at none of its addresses. Returns what users are told.
+    pub(crate) fn set_unreachable(&mut self, id: &Id, now: Instant) -> Vec<Event> {
+        self.publish_addresses(id, now, |all| all.is_unreachable = true)
+    }
+
+    /// Changes the addresses of a member, and returns what users are told of it.
+    fn publish_addresses(
+        &mut self,
+        id: &Id,
+        now: Instant,
+        change: impl FnOnce(&mut AddressSet),
+    ) -> Vec<Event> {
         let Some(entry) = self.exactly(id) else { return Vec::new() };
         let old_view = self.view(entry);
-        self.change_addresses(id, |all| all.published_path = all.path);
+        self.change_addresses(id, change);
         self.publish(id.index, old_view, now)
     }
 
@@ -516,7 +549,13 @@ impl Members {
             name: entry.name.clone(),
             state,
             session: entry.session,
-            endpoints: entry.reachable_on(entry.published_path()),
+            endpoints: entry.offered_on(entry.published_path()),
+            reachability: if state.is_up() {
+                entry.reachability()
+            } else {
+                Reachability::default()
+            },
+            host_ip: None,
             is_busy: entry.is_busy,
             is_forgotten: state == MemberState::Left && entry.status.is_forgotten,
             down_cause,

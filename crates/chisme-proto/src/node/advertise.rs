@@ -25,6 +25,7 @@ impl Node {
         let may_be_on_host = is_on_host || self.config.addresses.is_empty();
         if may_be_on_host && self.local.is_better(addr) {
             self.local.endpoints.set(addr);
+            self.local.is_reached |= is_on_host;
             if !addr.ip().is_loopback() {
                 self.local.endpoints.drop_loopback();
             }
@@ -35,6 +36,17 @@ impl Node {
             self.local.witnessed.set(addr);
             self.local.endpoints.prefer(addr);
         }
+    }
+
+    /// Returns an address of this host, if the advertised one belongs to a NAT. Without hairpin NAT, the programs of this host
+    /// cannot reach the advertised address.
+    pub(super) fn host_ip(&self) -> Option<IpAddr> {
+        let advertised = self.local.endpoints.iter().next()?.ip();
+        if advertised.is_loopback() || self.config.addresses.contains(&advertised) {
+            return None;
+        }
+        let mut named = self.local.endpoints.all().map(|addr| addr.ip());
+        named.find(|ip| self.config.addresses.contains(ip))
     }
 
     /// This host has other addresses. Others keep the old path until this node answers an Echo at the new one.

@@ -28,6 +28,10 @@ impl Node {
                 let keys = &mut self.components.security.keys;
                 *keys = new.succeeding(keys.clone());
             }
+            Command::AcceptKey(new) => {
+                let keys = &mut self.components.security.keys;
+                *keys = keys.also_accepting(new);
+            }
             Command::SetSaved(key) => self.components.security.saved_key = Some(key),
             Command::ChangeKeys { request, change } => {
                 self.run(|components, cx| components.security.change_keys(request, change, cx));

@@ -193,7 +193,7 @@ impl Node {
             self.local.health.note_delay(delay);
         }
         if origin.route != Route::Direct {
-            return;
+            return self.answered_through_relay(id);
         }
         self.member_answered(&id);
         // Without a path, the probe went to the first address of the member. An answer from there validates that address.

@@ -8,7 +8,7 @@ use crate::join::reconnect;
 use crate::membership::{Details, StatusChange};
 use crate::types::{Id, Incarnation, Status};
 use crate::wire::Update;
-use crate::{DownCause, Endpoints, MemberState, Output};
+use crate::{DownCause, Endpoints, Event, MemberState, Output, Reachability};
 
 impl Node {
     /// Applies an update that admission has accepted.
@@ -53,6 +53,9 @@ impl Node {
         let events = std::mem::take(&mut change.events);
         self.publish(events);
         self.run(|components, cx| components.on_change(&change, spread, cx));
+        if change.has_moved || change.changes_who_is_up {
+            self.check_new_addresses(id);
+        }
         self.forget_tombstones();
     }
 
@@ -70,6 +73,7 @@ impl Node {
     /// A member has answered a probe of this node, so no other member can have invented it.
     pub(super) fn member_answered(&mut self, id: &Id) {
         self.members.note_answer(id);
+        self.answered_directly(id);
         self.note_answer();
     }
 
@@ -82,7 +86,15 @@ impl Node {
     /// A member names all its endpoints.
     pub(super) fn set_endpoints(&mut self, id: &Id, all: Endpoints) {
         let events = self.members.set_endpoints(id, all, self.now);
-        self.publish(events);
+        self.publish_move(*id, events);
+    }
+
+    /// Tells users of the new endpoints of a member, if there are such events.
+    pub(super) fn publish_move(&mut self, id: Id, events: Vec<Event>) {
+        if !events.is_empty() {
+            self.publish(events);
+            self.check_new_addresses(id);
+        }
     }
 
     /// A member answers at `path`. Sends what has waited for that.
@@ -95,6 +107,13 @@ impl Node {
             if !waits {
                 self.publish_path(&id);
             }
+        }
+        // An address that works beats a guess. One that the member does not name may be a virtual address, so it waits.
+        if let Some(entry) = self.members.exactly(&id)
+            && entry.reachability() != Reachability::Reachable
+            && (entry.is_unreachable() || entry.named_path().is_some())
+        {
+            self.publish_path(&id);
         }
         if old_path != Some(path) {
             self.run(|components, cx| components.lifelines.path_found(&id, cx));

@@ -4,7 +4,7 @@ use super::Node;
 use crate::context::Spread;
 use crate::membership::Details;
 use crate::types::{Id, Status};
-use crate::{Connectivity, NodeState, Output};
+use crate::{Connectivity, NodeState, NotReady, Output};
 
 impl Node {
     /// Returns what this node knows of its cluster, and when it last heard a member.
@@ -15,6 +15,7 @@ impl Node {
             last_heard: is_member.then_some(self.local.health.last_heard()),
             state,
             is_refused: self.components.join.was_refused && !is_member,
+            not_ready: if state == NodeState::Joining { self.awaited() } else { None },
         }
     }
 
@@ -31,11 +32,19 @@ impl Node {
         if was_member || self.members.answered() > 0 {
             return NodeState::Joined;
         }
-        let join = &self.components.join;
-        if self.members.up() == 0 && join.expects_nobody(&self.config, &self.local, self.now) {
-            return NodeState::First;
+        match self.awaited() {
+            Some(_) => NodeState::Joining,
+            None => NodeState::First,
         }
-        NodeState::Joining
+    }
+
+    /// Returns why a node that has not joined has to expect other nodes.
+    fn awaited(&self) -> Option<NotReady> {
+        let awaited = self.components.join.awaited(&self.config, &self.local, self.now);
+        if awaited.is_none() && self.members.up() > 0 {
+            return Some(NotReady::SeedsSilent);
+        }
+        awaited
     }
 
     fn set_state(&mut self, state: NodeState) {

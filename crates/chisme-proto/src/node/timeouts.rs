@@ -45,7 +45,7 @@ impl Node {
                 self.run(|components, cx| components.broadcast.forward_items(cx))
             }
             Timer::Reconnect => {
-                self.run(|_, cx| reconnect::due(cx));
+                self.run(|components, cx| reconnect::due(&components.join.vacant_seeds(cx), cx));
                 self.forget_old_tombstones();
             }
             Timer::AntiEntropy => {
@@ -71,6 +71,7 @@ impl Node {
                     self.publish_path(&member);
                 }
             }
+            Timer::Reachability => self.check_reachability(),
             Timer::Lifelines => self.run(|components, cx| components.lifelines.due(cx)),
             Timer::KeyChanges => {
                 self.run(|components, cx| components.security.key_changes_due(cx));

@@ -3,7 +3,7 @@
 use super::{Components, Node};
 use crate::context::{Context, Spread};
 use crate::gossip::transfer::{self, Content};
-use crate::membership::{Entry, Peer};
+use crate::membership::Peer;
 use crate::pubsub::PubSub;
 use crate::types::Id;
 use crate::wire::{
@@ -127,10 +127,14 @@ impl Node {
             Some(shared) => shared.read(id, bytes)?,
             None => Published::read(id.number, bytes)?,
         };
-        if let Some(owner) = self.members.find(id.origin.hash).map(Entry::id) {
-            let event = self.members.update_record(&owner, published);
-            self.components.anti_entropy.note_change(self.now);
-            self.publish(event);
+        let Some(entry) = self.members.find(id.origin.hash) else { return Ok(()) };
+        let owner = entry.id();
+        let had_services = entry.has_services();
+        let event = self.members.update_record(&owner, published);
+        self.components.anti_entropy.note_change(self.now);
+        self.publish(event);
+        if !had_services {
+            self.check_new_addresses(owner);
         }
         Ok(())
     }

@@ -4,7 +4,8 @@
 //! the answer comes from (RFC 9000, section 8.2). An address that has not answered gets only such probes and
 //! the small datagrams of the failure detector, within one rate limit. So no member can make the others flood a victim.
 //!
-//! There are four occasions to probe. The path is unknown ([`search`](Paths::search)), or a probe got no answer there
+//! There are five occasions to probe. `reachability` checks a member ([`probe_all`](Paths::probe_all)).
+//! The path is unknown ([`search`](Paths::search)), or a probe got no answer there
 //! ([`probe_other_addresses`](Paths::probe_other_addresses)). Datagrams come from another address ([`check_source`](Paths::check_source)).
 //! Or an address may work again that the member names before its path ([`try_better`](Paths::try_better)).
 
@@ -87,6 +88,17 @@ struct PathProbe {
     session: Session,
     addr: SocketAddr,
     at: Instant,
+    /// Whether the member has answered at a better address since then.
+    is_outranked: bool,
+}
+
+/// An address at which a member has answered.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ProvedAddress {
+    pub(crate) member: Id,
+    pub(crate) addr: SocketAddr,
+    /// False if the member has just answered at a better address.
+    pub(crate) is_path: bool,
 }
 
 /// The search for the path of a member.
@@ -209,6 +221,12 @@ impl Paths {
         }
     }
 
+    /// Asks a member at all its addresses.
+    pub(crate) fn probe_all(&mut self, to: &Id, cx: &mut Context<'_>) {
+        let Some(entry) = cx.members.at(to.index) else { return };
+        self.send_echos(to, addresses(entry, cx), cx);
+    }
+
     /// A datagram of a member came from another address than its path. The path may be broken, or somebody may have
     /// redirected the datagram. So this node first asks on the path. If the path is silent when the next such datagram
     /// comes, it asks at both.
@@ -238,7 +256,9 @@ impl Paths {
     /// Returns how long the last probe to a member at an address has waited for its answer.
     fn age_of_probe(&self, member: &Id, addr: SocketAddr, now: Instant) -> Option<Duration> {
         let mut probes = self.probes.iter().rev();
-        let probe = probes.find(|probe| probe.member == member.index && probe.addr == addr)?;
+        let probe = probes.find(|probe| {
+            probe.member == member.index && probe.addr == addr && !probe.is_outranked
+        })?;
         Some(now.saturating_since(probe.at))
     }
 
@@ -340,6 +360,7 @@ impl Paths {
                 session: to.session,
                 addr,
                 at: cx.now,
+                is_outranked: false,
             });
             let echo = Echo { token, to: Some(addr), to_exceed };
             cx.send(addr, to.session, Body::Echo(echo));
@@ -352,26 +373,24 @@ impl Paths {
         peer: &Peer,
         token: Token,
         cx: &Context<'_>,
-    ) -> Option<(Id, SocketAddr)> {
+    ) -> Option<ProvedAddress> {
         let mut probes = self.probes.iter();
         let place =
             probes.position(|probe| probe.token == token && probe.session == peer.session)?;
-        let PathProbe { member, addr, .. } = self.probes.remove(place)?;
+        let PathProbe { member, addr, is_outranked, .. } = self.probes.remove(place)?;
         // Another process may have the name by now.
         let entry = cx.members.in_session(peer.hash, peer.session)?;
         if entry.id().index != member {
             return None;
         }
         let rank = entry.endpoints().rank(addr);
-        self.probes.retain(|other| {
-            if other.member != member || other.addr == addr {
-                // A later answer from the same address may refute a suspicion.
-                return true;
+        for other in &mut self.probes {
+            // A later answer from the same address may refute a suspicion.
+            if other.member == member && other.addr != addr {
+                other.is_outranked |= entry.endpoints().rank(other.addr) >= rank;
             }
-            // Of the other addresses, only those count that the member names before this one.
-            entry.endpoints().rank(other.addr) < rank
-        });
-        Some((entry.id(), addr))
+        }
+        Some(ProvedAddress { member: entry.id(), addr, is_path: !is_outranked })
     }
 }
 

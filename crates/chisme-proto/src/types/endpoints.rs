@@ -108,6 +108,17 @@ impl Endpoints {
         }
     }
 
+    /// Makes the address at which a member answers the very first one.
+    pub(crate) fn put_first(&mut self, path: SocketAddr) {
+        self.prefer(path);
+        if path.is_ipv6()
+            && let Some(silent) = self.v4.take()
+        {
+            // IPv4 is asked first, and has not answered.
+            self.add_last(silent.into());
+        }
+    }
+
     /// Drops the first endpoints that are loopback addresses.
     pub(crate) fn drop_loopback(&mut self) {
         self.v4 = self.v4.filter(|addr| !addr.ip().is_loopback());

@@ -9,6 +9,7 @@ mod message;
 mod name;
 mod node_state;
 mod numbered;
+mod reachability;
 mod record;
 mod status;
 mod time;
@@ -27,9 +28,10 @@ pub use message::{MAX_MESSAGE_BYTES, MAX_TOPIC_BYTES, Message, PublishError, Rec
 pub use name::{
     ClusterName, MAX_CLUSTER_NAME_LEN, MAX_NAME_LEN, NameError, NameHash, NameKind, NodeName,
 };
-pub use node_state::NodeState;
+pub use node_state::{NodeState, NotReady};
 pub use numbered::UnknownName;
 pub(crate) use numbered::numbered;
+pub use reachability::Reachability;
 pub use record::{
     MAX_KEY_BYTES, MAX_RECORD_BYTES, MAX_SERVICE_NAME_BYTES, MAX_SERVICE_VERSION_BYTES,
     MAX_VALUE_BYTES, Record, RecordEdit, RecordError, Service, ServiceStatus,

@@ -263,6 +263,8 @@ impl World {
             }
             // Only hosts that measure who answers need this output.
             Output::Answered { .. } => {}
+            // Without an answer, a node keeps waiting for silent seeds, as with `require_seeds`.
+            Output::ProbeSeed(_) => {}
             Output::Connected { request, report } => record.connected.push((request, report)),
             Output::Quorum(answering) => record.contacts = Some(answering),
             Output::Ponged { request, rtt } => record.ponged.push((request, rtt)),

@@ -7,11 +7,11 @@ mod down_cause;
 mod duration;
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use chisme_proto::{Endpoints, MemberState, NodeName, Record, RecordError, Session};
+use chisme_proto::{Endpoints, MemberState, NodeName, Reachability, Record, RecordError, Session};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 pub use self::down_cause::DownCause;
@@ -39,9 +39,17 @@ pub struct Member {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "utoipa", schema(nullable = false))]
     pub down_cause: Option<DownCause>,
-    /// The addresses that it advertises, IPv4 first.
+    /// Its addresses, IPv4 first. If it has services, it answers the asked node there.
     #[cfg_attr(feature = "utoipa", schema(value_type = Vec<String>))]
     pub addrs: Vec<SocketAddr>,
+    /// `unverified` or `unreachable` if it has services, and no address is known to work. Absent otherwise.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "utoipa", schema(nullable = false))]
+    pub reachability: Option<String>,
+    /// Only for the asked node, if it advertises the address of a NAT: where its own host reaches its services.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "utoipa", schema(value_type = Option<String>, nullable = false))]
+    pub host_ip: Option<IpAddr>,
     /// `ipv4`, `ipv6`, `dual` or `none`.
     #[cfg_attr(feature = "utoipa", schema(schema_with = schema::family))]
     pub family: String,
@@ -141,6 +149,11 @@ impl Member {
             forgotten: member.is_forgotten,
             down_cause: member.down_cause.as_ref().map(DownCause::from),
             addrs: member.endpoints.iter().collect(),
+            reachability: match member.reachability {
+                Reachability::Reachable => None,
+                other => Some(other.to_string()),
+            },
+            host_ip: member.host_ip,
             family: member.family().to_owned(),
             since: humantime::format_rfc3339_millis(member.since).to_string(),
             session: member.session.to_string(),
@@ -175,6 +188,10 @@ impl TryFrom<Member> for crate::Member {
             Some(cause) => cause.parse().map_err(|error| invalid("down_cause", error))?,
             None => None,
         };
+        let reachability = match &json.reachability {
+            Some(text) => text.parse().map_err(|error| invalid("reachability", error))?,
+            None => Reachability::Reachable,
+        };
         let mut endpoints = Endpoints::default();
         json.addrs.into_iter().for_each(|addr| endpoints.set(addr));
         let mut record = Record::default().with_tags(json.tags);
@@ -190,6 +207,8 @@ impl TryFrom<Member> for crate::Member {
         let member = Self::new(view, since, &context);
         Ok(Self {
             state,
+            reachability,
+            host_ip: json.host_ip,
             is_busy: json.busy,
             is_forgotten: json.forgotten,
             down_cause,

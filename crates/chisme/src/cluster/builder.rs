@@ -82,6 +82,7 @@ pub struct Builder {
     pub(super) forget_after: Option<Duration>,
     pub(super) lifelines: bool,
     pub(super) had_peers: bool,
+    pub(super) require_seeds: bool,
     pub(super) encryption: Encryption,
     pub(super) allowed: Vec<IpNet>,
     pub(super) save_cookie: Option<SaveCookie>,
@@ -124,6 +125,7 @@ impl Builder {
             forget_after: None,
             lifelines: true,
             had_peers: false,
+            require_seeds: false,
             encryption: Encryption::Off,
             allowed: Vec::new(),
             save_cookie: None,
@@ -178,6 +180,16 @@ impl Builder {
     /// up to 90 s even if it has no seeds, because those peers will look for it. Default false.
     pub const fn had_peers(mut self, had_peers: bool) -> Self {
         self.had_peers = had_peers;
+        self
+    }
+
+    /// Sets whether the node is only [ready](Cluster::readiness) after it has joined, or when its seeds resolve to itself
+    /// alone. Turn it on if the seeds list all running nodes, as a headless service of Kubernetes does. Default false.
+    ///
+    /// Without it, the node also counts as the first one if the seed names do not exist, or if no process runs at any seed
+    /// address. A network partition at its start looks the same.
+    pub const fn require_seeds(mut self, require_seeds: bool) -> Self {
+        self.require_seeds = require_seeds;
         self
     }
 
@@ -323,6 +335,7 @@ impl Builder {
         config.forget_after = self.forget_after.unwrap_or(config.forget_after);
         config.lifelines = self.lifelines;
         config.had_peers = self.had_peers;
+        config.require_seeds = self.require_seeds;
         config.allowed.clone_from(&self.allowed);
         config.validate().map_err(|error| StartError::Config(error.to_string()))?;
         Ok(config)

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chisme_proto::{
-    ClusterName, Connectivity, ContactReport, ContactResult, Instant, IpNet, MemberState,
-    NameError, NodeName, QuorumCount,
+    ClusterName, Connectivity, ContactReport, ContactResult, IpNet, MemberState, NameError,
+    NodeName, NotReady, QuorumCount,
 };
 use chisme_view::{Health, Member, Snapshot};
 use tokio::sync::{Semaphore, broadcast, mpsc, oneshot};
@@ -169,34 +169,29 @@ impl Cluster {
         self.snapshot().members().to_vec()
     }
 
-    /// Returns whether a service on this node may take requests, for a readiness check. It never waits.
+    /// Returns whether the node is ready: it has joined the cluster, or is its first node. It never waits.
     ///
-    /// The node must run and have joined the cluster. If it has met nobody for the time `alone`, it may be the first one,
-    /// so it is ready, too, unless another node has refused it. A node that is cut off later stays ready: it may be the
-    /// last survivor.
+    /// Use it for a readiness probe. [`readiness`](Self::readiness) has the rules and the reason.
+    pub fn is_ready(&self) -> bool {
+        self.readiness().is_ok()
+    }
+
+    /// Returns why the node is not ready. It never waits.
     ///
-    /// The services of a member are known up to a second after the member. If keys are divided among the instances of a
-    /// service, an instance that does not know the others yet owns all keys. So let it wait for the others before it says
-    /// that it is ready:
+    /// A node is ready unless it is [joining](crate::NodeState::Joining), leaving or stopped. A node that is cut off later
+    /// stays ready, because it may be the last survivor. On Kubernetes, set [`require_seeds`](crate::Builder::require_seeds).
     ///
-    /// ```no_run
-    /// # async fn run(cluster: chisme::Cluster) {
-    /// // Three instances, or those that are up after ten seconds.
-    /// let mut shards = cluster.watch("shards");
-    /// let known = async { while shards.next().await.is_some_and(|all| all.len() < 3) {} };
-    /// let _ = tokio::time::timeout(std::time::Duration::from_secs(10), known).await;
-    /// # }
-    /// ```
-    pub fn is_ready(&self, alone: Duration) -> bool {
-        if !self.0.channels.snapshots.get().is_member() {
-            return false;
+    /// The services of a member are known up to a second after the member. See
+    /// [`wait_for_services`](Self::wait_for_services).
+    ///
+    /// # Errors
+    /// [`NotReady`], whose text tells an operator what to check.
+    pub fn readiness(&self) -> Result<(), NotReady> {
+        let published = self.0.channels.snapshots.get();
+        if !published.is_member() {
+            return Err(NotReady::Stopped);
         }
-        let health = self.health();
-        if health.state.has_joined() {
-            return true;
-        }
-        let age = self.0.channels.clock.now().saturating_since(Instant::default());
-        age >= alone && !health.is_refused
+        published.reach.not_ready.map_or(Ok(()), Err)
     }
 
     /// Returns how well this node is connected. It never waits.

@@ -70,6 +70,13 @@ impl Keys<'_> {
         self.0.request(Request::SetKeys(Box::new(keys))).await
     }
 
+    /// Also accepts datagrams that are sealed with `cookie`. Other members are not told. Cancel safe.
+    pub async fn accept_cookie(self, cookie: Cookie) -> Result<(), Stopped> {
+        let cluster = self.0.fixed().cluster.clone();
+        let keys = self.0.fixed().platform.unblock(move || key_ring(&cookie, &[], &cluster)).await;
+        self.0.request(Request::AcceptKey(Box::new(keys))).await
+    }
+
     /// Changes the encryption setting of this node. [`Encryption`] has the order in which a running cluster can change.
     /// Cancel safe.
     pub async fn set_encryption(self, encryption: Encryption) -> Result<(), Stopped> {

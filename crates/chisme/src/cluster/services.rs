@@ -17,7 +17,7 @@ use crate::{Cluster, Instance};
 /// too.
 impl Cluster {
     /// Returns the running instances of a service: first that of this node, then the others in
-    /// random order. Those on suspected members come last, because they may not answer. It never waits.
+    /// random order. Those [in doubt](Instance::is_in_doubt) come last. It never waits.
     ///
     /// ```no_run
     /// # fn run(cluster: &chisme::Cluster) {
@@ -43,10 +43,10 @@ impl Cluster {
     }
 }
 
-/// Shuffles the instances. That of this node still comes first, and those on suspected members last.
+/// Shuffles the instances. That of this node still comes first, and those in doubt last.
 fn in_random_order(mut instances: Vec<Instance>, rng: &mut impl Rng) -> Vec<Instance> {
     instances.shuffle(rng);
-    instances.sort_by_key(|one| (!one.member.is_local, one.is_suspected()));
+    instances.sort_by_key(|one| (!one.member.is_local, one.is_in_doubt()));
     instances
 }
 
@@ -56,7 +56,7 @@ fn in_random_order(mut instances: Vec<Instance>, rng: &mut impl Rng) -> Vec<Inst
 pub enum ServiceChange {
     /// There is a new instance.
     Added(Instance),
-    /// The service, the tags or the addresses of the member have changed, or whether it is suspected or busy.
+    /// The service, the tags or the addresses of the member have changed, or whether it is suspected, busy or reachable.
     Changed(Instance),
     /// The instance does not run any more, or its member is not up.
     Removed(Instance),
@@ -105,9 +105,9 @@ impl ServiceWatch {
     /// None if the node has stopped.
     ///
     /// A suspicion is a change, too. If you move data after changes, use [`next_changes`](Self::next_changes), or skip
-    /// instances that [are suspected](Instance::is_suspected): they may not answer.
+    /// instances that [are in doubt](Instance::is_in_doubt): they may not answer.
     ///
-    /// The instance on this node comes first, then the others by name, those on suspected members last. Cancel safe.
+    /// The instance on this node comes first, then the others by name, those in doubt last. Cancel safe.
     pub async fn next(&mut self) -> Option<Vec<Instance>> {
         self.0.next().await.map(|(_, now)| now)
     }

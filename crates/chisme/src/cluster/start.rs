@@ -91,6 +91,7 @@ impl Builder {
         let Self { platform, allowed, siblings, save_cookie, mut sources, .. } = self;
         let resolver = platform.resolver(self.resolver);
         sources.extend(dns_sources(&self.seeds, &resolver)?);
+        let has_seeds = !sources.is_empty();
         let seeds = Arc::new(Seeds::new(sources).allowing(&allowed));
         let mut transport = bind(&*platform, &self.bind).await?;
 
@@ -110,6 +111,10 @@ impl Builder {
         let random = platform.random_bytes(&self.name).map_err(StartError::System)?;
         let node = Node::new(config, identity, random, clock.now());
         let mut node = node.map_err(|error| StartError::Config(error.to_string()))?;
+        if !has_seeds {
+            // So the node is ready as soon as the caller has its handle.
+            node.handle_input(Input::SeedsResolved(Vec::new()), clock.now());
+        }
         if save_cookie.is_some() {
             // The caller took this cookie from where the next start finds it, so it counts as saved.
             node.handle_input(Input::Command(Command::SetSaved(key)), clock.now());
@@ -139,6 +144,7 @@ impl Builder {
             requests,
             siblings,
             seeds,
+            require_seeds: self.require_seeds,
             save_cookie,
             publisher,
             state: State::default(),
@@ -191,7 +197,10 @@ async fn bind(
         // A host without IPv6 refuses the first of these with another error.
         for any in [IpAddr::V6(Ipv6Addr::UNSPECIFIED), IpAddr::V4(Ipv4Addr::UNSPECIFIED)] {
             match platform.bind(&[SocketAddr::new(any, port)]).await {
-                Ok(transport) => return Ok(transport),
+                Ok(transport) => {
+                    warn_unless_default(port);
+                    return Ok(transport);
+                }
                 Err((_, refused)) => error = refused,
             }
             if error.kind() == io::ErrorKind::AddrInUse {
@@ -204,6 +213,14 @@ async fn bind(
         }
     }
     Err(StartError::NoFreePort { last, error })
+}
+
+fn warn_unless_default(port: u16) {
+    if port != DEFAULT_PORT {
+        tracing::warn!(
+            "port {DEFAULT_PORT} is taken, so this node listens on {port}: firewalls must allow it. To fail instead, set the bind address"
+        );
+    }
 }
 
 fn random_number(platform: &dyn Platform, node: &str) -> Result<u64, StartError> {

@@ -29,7 +29,7 @@ impl Cluster {
     /// that connects at its first request. An endpoint is replaced only if the process of its instance
     /// restarts, or its address changes. It must connect again by itself after an error.
     ///
-    /// While its member is suspected, an instance has no endpoint, unless there are no others.
+    /// While an instance is [in doubt](Instance::is_in_doubt), it has no endpoint, unless there are no others.
     pub fn discover<S, F: FnMut(&Instance) -> S>(
         &self,
         service: &str,
@@ -45,7 +45,7 @@ impl<S, F: FnMut(&Instance) -> S> Discovery<S, F> {
     }
 
     fn update(&mut self, instances: &[Instance]) {
-        let mut used: Vec<&Instance> = instances.iter().filter(|one| !one.is_suspected()).collect();
+        let mut used: Vec<&Instance> = instances.iter().filter(|one| !one.is_in_doubt()).collect();
         if used.is_empty() {
             // A suspected member may still answer.
             used = instances.iter().collect();

@@ -17,8 +17,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chisme_proto::{
-    Command, ContactReport, Cookie, Event as NodeEvent, Input, KeyId, MemberKeys, Node, Output,
-    ProbeId, PublishError, RecordError, RequestId, Sibling,
+    Command, ContactReport, Cookie, Event as NodeEvent, Input, KeyId, MemberKeys, Node, NotReady,
+    Output, ProbeId, PublishError, RecordError, RequestId, SeedPort, Sibling,
 };
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
@@ -50,6 +50,9 @@ const MAX_PROBE_SOCKETS: usize = 64;
 /// The maximum number of host probes that wait for an ICMP error. Further ones are dropped. A dead host takes two places.
 const MAX_HOST_PROBES: usize = 32;
 
+/// How long a seed may take to accept a TCP connection. That is less than the rest of the dial.
+const SEED_PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// How long the task pauses after an error of the socket itself.
 const RECEIVE_ERROR_PAUSE: Duration = Duration::from_millis(10);
 
@@ -66,6 +69,7 @@ pub(crate) struct Driver {
     pub(crate) requests: mpsc::Receiver<Request>,
     pub(crate) siblings: Option<watch::Receiver<Vec<Sibling>>>,
     pub(crate) seeds: Arc<Seeds>,
+    pub(crate) require_seeds: bool,
     pub(crate) save_cookie: Option<SaveCookie>,
     pub(crate) publisher: Publisher,
     pub(crate) state: State,
@@ -80,6 +84,10 @@ pub(crate) struct State {
     host_probes: JoinSet<Option<Input<'static>>>,
     /// Datagrams that wait for a reply at a new socket. Behind a virtual address, a new flow may reach another host.
     awaiting_reply: JoinSet<Option<(SocketAddr, Vec<u8>)>>,
+    /// At most one for each seed that the node dials.
+    seed_probes: JoinSet<Input<'static>>,
+    /// What handles know of why the node is joining.
+    not_ready: Option<NotReady>,
     lookups: JoinSet<Input<'static>>,
     lookup_wanted: bool,
     /// Events that readers have not seen yet.
@@ -208,6 +216,7 @@ impl Driver {
             Some(answer) = self.state.host_probes.join_next() => {
                 Wake::Probed(answer.ok().flatten())
             }
+            Some(result) = self.state.seed_probes.join_next() => Wake::Probed(result.ok()),
             Some(reply) = self.state.awaiting_reply.join_next() => {
                 Wake::ReplyAtNewSocket(reply.ok().flatten())
             }
@@ -265,8 +274,12 @@ impl Driver {
             #[cfg(feature = "metrics")]
             crate::telemetry::metrics::round_trip(rtt);
         }
-        self.clock.set_heard(self.node.reach().last_heard);
+        let reach = self.node.reach();
+        self.clock.set_heard(reach.last_heard);
         self.drain_outputs();
+        if std::mem::replace(&mut self.state.not_ready, reach.not_ready) != reach.not_ready {
+            self.publish_state();
+        }
         #[cfg(feature = "metrics")]
         self.report_metrics();
     }
@@ -283,6 +296,7 @@ impl Driver {
                 Output::CloseLifeline(lifeline) => self.lifelines.close(lifeline),
                 Output::Event(event) => self.queue_event(event),
                 Output::ResolveSeeds => self.state.lookup_wanted = true,
+                Output::ProbeSeed(addr) => self.probe_seed(addr),
                 Output::Answered { addr, is_own: true } => self.seeds.set_own(addr),
                 Output::Answered { addr, is_own: false } => {
                     self.seeds
@@ -389,15 +403,31 @@ impl Driver {
         self.state.host_probes.spawn(answer);
     }
 
+    /// Finds out whether a process runs at a seed that does not answer.
+    fn probe_seed(&mut self, addr: SocketAddr) {
+        let connecting = self.transport.connect(addr);
+        self.state.seed_probes.spawn(async move {
+            let port = match tokio::time::timeout(SEED_PROBE_TIMEOUT, connecting).await {
+                Ok(Ok(_)) => SeedPort::Open,
+                Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => SeedPort::Closed,
+                Ok(Err(_)) | Err(_) => SeedPort::Silent,
+            };
+            Input::SeedProbed { addr, port }
+        });
+    }
+
     /// Starts a look-up of all seed sources, unless one is running.
     fn start_lookup(&mut self) {
         if self.state.lookup_wanted && self.state.lookups.is_empty() {
             self.state.lookup_wanted = false;
             let seeds = Arc::clone(&self.seeds);
             let platform = Arc::clone(&self.platform);
+            let require_seeds = self.require_seeds;
             let lookup = async move {
                 let contacts = seeds.resolve_all(|| platform.time_of_day()).await;
-                if seeds.have_all_answered() {
+                let is_resolved =
+                    if require_seeds { seeds.have_all_found() } else { seeds.have_all_answered() };
+                if is_resolved {
                     Input::SeedsResolved(contacts)
                 } else {
                     Input::SeedsUnanswered(contacts)
@@ -426,11 +456,9 @@ impl Driver {
     fn check_seed_warnings(&mut self) {
         let snapshot = self.snapshot();
         let is_alone = snapshot.others().next().is_none();
-        self.state.seed_warnings.check(
-            is_alone,
-            || self.seeds.addresses(&snapshot.local().endpoints),
-            |seed| self.transport.connect(seed),
-        );
+        self.state.seed_warnings.check(is_alone, self.state.not_ready, || {
+            self.seeds.addresses(&snapshot.local().endpoints)
+        });
     }
 }
 

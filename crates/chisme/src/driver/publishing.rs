@@ -109,6 +109,8 @@ const fn changes_published(event: &NodeEvent) -> bool {
             | NodeEvent::Suspect(_)
             | NodeEvent::Busy(_)
             | NodeEvent::Recovered(_)
+            | NodeEvent::Unreachable(_)
+            | NodeEvent::Reachable(_)
             | NodeEvent::Down(_)
             | NodeEvent::Left(_)
             | NodeEvent::Updated(_)
@@ -116,6 +118,6 @@ const fn changes_published(event: &NodeEvent) -> bool {
             // These change `Published::reach`.
             | NodeEvent::CutOff
             | NodeEvent::Reconnected
-            | NodeEvent::Refused { by_peer: true, .. }
+            | NodeEvent::Refused { .. }
     )
 }

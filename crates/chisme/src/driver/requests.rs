@@ -42,6 +42,7 @@ pub(crate) enum Request {
     Leave,
     TrackQuorum,
     SetKeys(Box<KeyRing>),
+    AcceptKey(Box<KeyRing>),
     Encrypt(Encryption),
     ChangeKeys {
         change: KeyChange,
@@ -91,6 +92,7 @@ impl Driver {
                 Command::Leave
             }
             Request::TrackQuorum => Command::TrackQuorum,
+            Request::AcceptKey(keys) => Command::AcceptKey(*keys),
             Request::SetKeys(keys) => {
                 if self.save_cookie.is_some() {
                     // The caller took this cookie from where the next start finds it, so it counts as saved.

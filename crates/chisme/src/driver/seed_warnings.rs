@@ -7,10 +7,9 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout};
+use chisme_proto::NotReady;
+use tokio::time::Instant;
 
-use crate::net::transport::Connecting;
 use crate::seed::SeedAddresses;
 
 /// The time until the first warning.
@@ -20,10 +19,6 @@ const FIRST_WARNING_DELAY: Duration = Duration::from_secs(10);
 const FIRST_WARNING_DELAY_ALONE: Duration = Duration::from_secs(30);
 /// The time between later warnings.
 const WARNING_INTERVAL: Duration = Duration::from_secs(600);
-
-/// The limit of silent seeds that are tried by TCP, and the time for each.
-const MAX_TCP_ATTEMPTS: usize = 4;
-const TCP_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long a seed counts as answering after an answer. A node without members dials its seeds at
 /// least every 15 s.
@@ -38,8 +33,6 @@ pub(crate) struct SeedWarnings {
     own_due: Option<Instant>,
     /// When a seed last answered.
     answered: Option<Instant>,
-    /// Looks for the reason, and logs it.
-    reporter: JoinSet<()>,
 }
 
 impl SeedWarnings {
@@ -65,8 +58,8 @@ impl SeedWarnings {
     pub(crate) fn check(
         &mut self,
         is_alone: bool,
+        not_ready: Option<NotReady>,
         addresses: impl Fn() -> SeedAddresses,
-        connect: impl Fn(SocketAddr) -> Connecting,
     ) {
         if !is_alone {
             self.due = None;
@@ -77,24 +70,22 @@ impl SeedWarnings {
         if self.due.is_some_and(|due| now < due) {
             return;
         }
-        let SeedAddresses { others, own } = addresses();
+        let SeedAddresses { others, own, full_names } = addresses();
         if others.is_empty() {
             self.due = None;
-            self.check_own(&own);
+            self.check_own(&own, &full_names);
             return;
         }
         if self.due.is_none() {
             self.due = Some(now + FIRST_WARNING_DELAY);
             return;
         }
-        let attempts = others.iter().take(MAX_TCP_ATTEMPTS).map(|&seed| (seed, connect(seed)));
-        self.reporter = JoinSet::new();
-        self.reporter.spawn(report(others.len(), attempts.collect()));
+        report(others.len(), &full_names, not_ready);
         self.due = Some(now + WARNING_INTERVAL);
     }
 
     /// Logs the warning for seeds that have only addresses of this node, `own`.
-    fn check_own(&mut self, own: &[SocketAddr]) {
+    fn check_own(&mut self, own: &[SocketAddr], full_names: &[String]) {
         if own.is_empty() {
             return;
         }
@@ -104,7 +95,7 @@ impl SeedWarnings {
             return;
         }
         tracing::warn!(
-            target: "chisme::seed", addresses = ?own,
+            target: "chisme::seed", addresses = ?own, ?full_names,
             "the seeds have only addresses of this node: no other node runs yet, or DNS and \
              /etc/hosts do not list it"
         );
@@ -112,21 +103,17 @@ impl SeedWarnings {
     }
 }
 
-/// Logs that this number of seeds do not answer. If one of them accepts TCP, a node runs there.
-async fn report(addresses: usize, attempts: Vec<(SocketAddr, Connecting)>) {
-    for (seed, connecting) in attempts {
-        let connected = timeout(TCP_CONNECT_TIMEOUT, connecting).await;
-        if matches!(connected, Ok(Ok(_))) {
-            tracing::warn!(
-                target: "chisme::seed", addresses, %seed,
-                "no seed answers, but this one accepts TCP: different cookie or cluster name, or \
-                 it requires encryption, or its port is open for TCP only. Containers publish both: -p 4747:4747/udp -p 4747:4747"
-            );
-            return;
-        }
+/// Logs that this number of seed addresses do not answer.
+fn report(addresses: usize, full_names: &[String], not_ready: Option<NotReady>) {
+    if let Some(NotReady::SeedIgnoresNode(seed)) = not_ready {
+        return tracing::warn!(
+            target: "chisme::seed", addresses, %seed, ?full_names,
+            "no seed answers, but this one accepts TCP: different cookie or cluster name, or \
+             it requires encryption, or its port is open for TCP only. Containers publish both: -p 4747:4747/udp -p 4747:4747"
+        );
     }
     tracing::warn!(
-        target: "chisme::seed", addresses,
+        target: "chisme::seed", addresses, ?full_names,
         "no seed answers: different cookie or cluster name, closed UDP port, or no node runs there \
          yet"
     );
@@ -136,32 +123,28 @@ async fn report(addresses: usize, attempts: Vec<(SocketAddr, Connecting)>) {
 mod tests {
     use super::*;
 
-    fn silence(_: SocketAddr) -> Connecting {
-        Box::pin(std::future::pending())
-    }
-
     fn others() -> SeedAddresses {
-        SeedAddresses { others: vec![([127, 0, 0, 1], 1).into()], own: Vec::new() }
+        SeedAddresses { others: vec![([127, 0, 0, 1], 1).into()], ..SeedAddresses::default() }
     }
 
     #[tokio::test(start_paused = true)]
     async fn lone_node_warns_after_ten_seconds() {
         let mut warnings = SeedWarnings::default();
-        warnings.check(true, SeedAddresses::default, silence);
+        warnings.check(true, None, SeedAddresses::default);
         assert_eq!(warnings.due(), None, "there are no seed addresses");
-        warnings.check(true, others, silence);
+        warnings.check(true, None, others);
         assert_eq!(warnings.due(), Some(Instant::now() + FIRST_WARNING_DELAY));
         tokio::time::advance(FIRST_WARNING_DELAY).await;
-        warnings.check(true, others, silence);
+        warnings.check(true, None, others);
         assert_eq!(warnings.due(), Some(Instant::now() + WARNING_INTERVAL));
-        warnings.check(false, others, silence);
+        warnings.check(false, None, others);
         assert_eq!(warnings.due(), None, "the node has a member");
     }
 
     #[tokio::test(start_paused = true)]
     async fn answer_of_a_seed_postpones_the_warning() {
         let mut warnings = SeedWarnings::default();
-        warnings.check(true, others, silence);
+        warnings.check(true, None, others);
         warnings.seed_answered();
         assert!(warnings.seed_answers());
         assert_eq!(warnings.due(), Some(Instant::now() + ANSWER_TTL));
@@ -171,14 +154,15 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn seeds_with_only_own_addresses_are_reported() {
-        let own = || SeedAddresses { others: Vec::new(), own: vec![([10, 0, 0, 1], 4747).into()] };
+        let own =
+            || SeedAddresses { own: vec![([10, 0, 0, 1], 4747).into()], ..Default::default() };
         let mut warnings = SeedWarnings::default();
-        warnings.check(true, own, silence);
+        warnings.check(true, None, own);
         assert_eq!(warnings.due(), Some(Instant::now() + FIRST_WARNING_DELAY_ALONE));
         tokio::time::advance(FIRST_WARNING_DELAY_ALONE).await;
-        warnings.check(true, own, silence);
+        warnings.check(true, None, own);
         assert_eq!(warnings.due(), Some(Instant::now() + WARNING_INTERVAL));
-        warnings.check(true, others, silence);
+        warnings.check(true, None, others);
         assert_eq!(
             warnings.due(),
             Some(Instant::now() + FIRST_WARNING_DELAY),

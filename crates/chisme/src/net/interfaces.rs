@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::path::Path;
 
-use chisme_proto::Endpoints;
+use chisme_proto::{Endpoints, IpNet};
 use if_addrs::{IfAddr, Interface};
 
 use super::address_watch::AddressWatch;
@@ -78,9 +78,10 @@ fn guess(bound: &[SocketAddr]) -> (Endpoints, bool) {
                 candidates.extend(stable_address(ip, &all));
             }
         }
-        candidates.extend(all);
+        candidates.extend(&all);
         for ip in candidates {
-            if is_routable(&ip) && (takes_both || ip.is_ipv4() == addr.is_ipv4()) {
+            let is_usable = is_routable(&ip) || all.contains(&ip);
+            if is_usable && (takes_both || ip.is_ipv4() == addr.is_ipv4()) {
                 endpoints.add(SocketAddr::new(ip, addr.port()));
             }
         }
@@ -115,9 +116,9 @@ pub(crate) fn addresses() -> Vec<IpAddr> {
     let interfaces = if_addrs::get_if_addrs().unwrap_or_default();
     let temporary = temporary_addresses();
     let mut found = Vec::new();
-    for interface in &interfaces {
+    for (place, interface) in interfaces.iter().enumerate() {
         let ip = interface.ip();
-        if is_floating(interface, &interfaces) {
+        if is_floating(interface, &interfaces[..place], &interfaces) {
             continue;
         }
         let sysfs = Path::new("/sys/class/net").join(&interface.name);
@@ -125,6 +126,9 @@ pub(crate) fn addresses() -> Vec<IpAddr> {
         if is_routable(&ip) && !temporary.contains(&ip) && !is_off(&sysfs) {
             found.push((is_container_bridge(&sysfs), ip));
         }
+    }
+    if found.is_empty() {
+        return link_local_addresses(&interfaces);
     }
     found.sort();
     let towards_default: Vec<IpAddr> =
@@ -141,23 +145,45 @@ pub(crate) fn addresses() -> Vec<IpAddr> {
     addresses
 }
 
-/// Returns whether an interface has an address of its own besides this one. Then this one may move to another host at any
-/// moment, as with keepalived.
-fn is_floating(interface: &Interface, all: &[Interface]) -> bool {
-    let IfAddr::V4(addr) = &interface.addr else { return false };
-    if addr.netmask != Ipv4Addr::BROADCAST {
-        return false;
+/// Returns the addresses of 169.254.0.0/16, which hosts on a cable without DHCP have. Those of IPv6 need an interface name.
+fn link_local_addresses(interfaces: &[Interface]) -> Vec<IpAddr> {
+    let all = interfaces.iter().map(Interface::ip);
+    all.filter(|ip| matches!(ip, IpAddr::V4(ip) if ip.is_link_local())).collect()
+}
+
+/// Returns whether an address was added to the own address of its interface. It may move to another host at any moment, as
+/// with keepalived. `earlier` are the addresses that the system lists before it: a primary address precedes its secondary ones.
+fn is_floating(address: &Interface, earlier: &[Interface], all: &[Interface]) -> bool {
+    let network = network_of(address);
+    if is_single_address(network) {
+        let mut own = networks_beside(address, all);
+        return own.any(|own| !is_single_address(own) && is_routable(&own.addr()));
     }
-    for other in all {
-        if let IfAddr::V4(own) = &other.addr
-            && other.name == interface.name
-            && own.netmask != Ipv4Addr::BROADCAST
-            && !own.ip.is_loopback()
-        {
-            return true;
-        }
-    }
-    false
+    address.ip().is_ipv4()
+        && networks_beside(address, earlier).any(|own| own.trunc() == network.trunc())
+}
+
+/// Returns the networks of the same family that the interface of `address` has in a list.
+fn networks_beside(address: &Interface, list: &[Interface]) -> impl Iterator<Item = IpNet> {
+    let same = list.iter().filter(|other| device(other) == device(address));
+    same.filter(|other| other.ip().is_ipv4() == address.ip().is_ipv4()).map(network_of)
+}
+
+/// Returns the name of an interface without the label of an alias, as in `eth0:1`.
+fn device(interface: &Interface) -> &str {
+    interface.name.split_once(':').map_or(&interface.name, |(device, _)| device)
+}
+
+fn network_of(interface: &Interface) -> IpNet {
+    let prefix_len = match &interface.addr {
+        IfAddr::V4(addr) => addr.prefixlen,
+        IfAddr::V6(addr) => addr.prefixlen,
+    };
+    IpNet::new(interface.ip(), prefix_len).unwrap_or_else(|_| interface.ip().into())
+}
+
+fn is_single_address(network: IpNet) -> bool {
+    network.prefix_len() == network.max_prefix_len()
 }
 
 /// Returns whether an interface is a bridge without a port that leads out of this host.
@@ -165,11 +191,19 @@ fn is_container_bridge(sysfs: &Path) -> bool {
     let Ok(ports) = std::fs::read_dir(sysfs.join("brif")) else { return false };
     for port in ports.flatten() {
         let port = sysfs.with_file_name(port.file_name());
+        // Tunnels such as VXLAN have a device type, and the veth pairs of containers have none.
+        let uevent = std::fs::read_to_string(port.join("uevent")).unwrap_or_default();
+        if uevent.contains("DEVTYPE=") {
+            return false;
+        }
         let Ok(parts) = std::fs::read_dir(port) else { continue };
         for part in parts.flatten() {
             let name = part.file_name();
-            // A device, or the device below a VLAN or a bond.
-            if name == "device" || name.to_string_lossy().starts_with("lower_") {
+            // A device, a TAP device, or the device below a VLAN or a bond.
+            if name == "device"
+                || name == "tun_flags"
+                || name.to_string_lossy().starts_with("lower_")
+            {
                 return false;
             }
         }
@@ -207,7 +241,8 @@ fn temporary_addresses() -> Vec<IpAddr> {
     /// Temporary, deprecated, tentative or duplicate, as in `linux/if_addr.h`.
     const UNSTABLE_FLAGS: u8 = 0x01 | 0x20 | 0x40 | 0x08;
     let mut found = Vec::new();
-    let list = std::fs::read_to_string("/proc/net/if_inet6").unwrap_or_default();
+    // Not /proc/net, which systemd hides with ProcSubset=pid.
+    let list = std::fs::read_to_string("/proc/self/net/if_inet6").unwrap_or_default();
     for line in list.lines() {
         // The address, the index of its interface, the prefix, the scope and the flags, all in hexadecimal digits.
         let fields: Vec<&str> = line.split_whitespace().collect();

@@ -1,42 +1,63 @@
-//! Finds the addresses of host names, and the targets of SRV names.
+//! Resolves A, AAAA and SRV records with the name servers and the search list of the system, or with chosen servers.
+//!
+//! Nothing is cached: each query reads `/etc/resolv.conf` again, because a node may start before its network.
 
-use std::future::Future;
-use std::net::{IpAddr, UdpSocket};
-use std::time::Duration;
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use hickory_resolver::proto::rr::{RData, RecordType};
+use chisme_proto::MAX_SEEDS;
+use hickory_resolver::Hosts;
+use hickory_resolver::proto::op::Query;
+pub(super) use hickory_resolver::proto::rr::RecordType;
+use hickory_resolver::proto::rr::{Name, RData};
 
-use super::lookup::{LOOKUP_TIMEOUT, Target};
-use super::name_servers::more_severe;
-use super::system_files::SystemFiles;
-use super::{ResolverSettings, SeedError};
-
-/// How long the look-up of one address family may continue after the other has returned addresses.
-/// An unanswered AAAA query must not delay a good A record.
-const OTHER_FAMILY_GRACE: Duration = Duration::from_millis(300);
-
-/// How long DNS may add addresses to those of the hosts file.
-const HOSTS_FILE_GRACE: Duration = Duration::from_secs(1);
+use super::lookup::Target;
+use super::{SeedError, name_servers};
 
 /// The maximum number of targets of one SRV name that are resolved.
 const MAX_TARGETS: usize = 128;
 
-/// The name servers and the hosts file.
-pub(super) struct Lookup {
-    settings: ResolverSettings,
-    system: SystemFiles,
+const DNS_PORT: u16 = 53;
+
+/// Clones share their state.
+#[derive(Clone, Debug)]
+pub(super) struct Dns {
+    /// Empty for the servers of the system.
+    chosen_servers: Arc<[SocketAddr]>,
+    /// The full name under which each name was last found, for at most [`MAX_SEEDS`] names.
+    found_as: Arc<Mutex<BTreeMap<String, Name>>>,
 }
 
-impl std::fmt::Debug for Lookup {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        self.settings.fmt(f)
+/// The parts of `/etc/resolv.conf` that say where a name is looked up.
+struct Settings {
+    servers: Vec<SocketAddr>,
+    search: Vec<Name>,
+    /// Names with fewer dots are first looked up in the domains of the search list.
+    ndots: usize,
+}
+
+impl Dns {
+    pub(super) fn new(chosen_servers: Vec<SocketAddr>) -> Self {
+        Self { chosen_servers: chosen_servers.into(), found_as: Arc::default() }
     }
-}
 
-impl Lookup {
-    /// Reads and sends nothing yet.
-    pub(super) fn new(settings: ResolverSettings) -> Self {
-        Self { system: SystemFiles::new(&settings.nameservers), settings }
+    /// Returns the addresses of one family. The hosts file counts as well, because the system is not always asked.
+    pub(super) async fn addresses(
+        self,
+        host: String,
+        family: RecordType,
+    ) -> Result<Vec<IpAddr>, SeedError> {
+        let listed = hosts_file(&host, family);
+        // If several containers have the name of their service as host name, the hosts file of each lists only itself.
+        if listed.iter().any(|ip| !is_own(*ip)) {
+            return Ok(listed);
+        }
+        match self.query(&host, family).await {
+            Ok(found) => Ok(found.iter().filter_map(RData::ip_addr).chain(listed).collect()),
+            Err(_) if !listed.is_empty() => Ok(listed),
+            Err(error) => Err(error),
+        }
     }
 
     /// Returns the targets, sorted by priority and then by descending weight. RFC 2782 asks for a
@@ -63,91 +84,99 @@ impl Lookup {
         Ok(targets)
     }
 
-    /// Returns all addresses of a host: from the hosts file, else from DNS.
-    pub(super) async fn addresses(&self, host: &str) -> Result<Vec<IpAddr>, SeedError> {
-        let mut listed = self.system.hosts_file(host);
-        if listed.is_empty() {
-            return self.query_addresses(host).await;
+    /// Returns the full name under which `name` was last found, or else all that are tried.
+    pub(super) fn full_names(&self, name: &str) -> Vec<String> {
+        if let Some(found) = self.found_as().get(name) {
+            return vec![found.to_ascii()];
         }
-        if !listed.iter().all(is_own) {
-            return Ok(listed);
-        }
-        // If several containers have the name of their service as host name, the hosts file of each
-        // lists only itself. DNS knows all of them.
-        if let Ok(Ok(found)) =
-            tokio::time::timeout(HOSTS_FILE_GRACE, self.query_addresses(host)).await
-        {
-            listed.extend(found);
-            listed.sort_unstable();
-            listed.dedup();
-        }
-        Ok(listed)
+        let tried = self.settings().full_names(name).unwrap_or_default();
+        tried.iter().map(Name::to_ascii).collect()
     }
 
-    /// Returns the addresses of a host in DNS.
-    async fn query_addresses(&self, host: &str) -> Result<Vec<IpAddr>, SeedError> {
-        both(self.family(host, RecordType::A), self.family(host, RecordType::AAAA)).await
+    /// Returns the records of the first full name that has some.
+    async fn query(&self, name: &str, kind: RecordType) -> Result<Vec<RData>, SeedError> {
+        let settings = self.settings();
+        let mut worst = SeedError::NoSuchName;
+        for full_name in settings.full_names(name)? {
+            match name_servers::query(&settings.servers, &full_name, kind).await {
+                Ok(found) => {
+                    self.note_found(name, full_name);
+                    return Ok(found);
+                }
+                Err(error) => worst = std::cmp::max_by_key(worst, error, SeedError::severity),
+            }
+        }
+        Err(worst)
     }
 
-    async fn family(&self, host: &str, records: RecordType) -> Result<Vec<IpAddr>, SeedError> {
-        let found = self.query(host, records).await?;
-        Ok(found.iter().filter_map(RData::ip_addr).collect())
+    fn settings(&self) -> Settings {
+        if self.chosen_servers.is_empty() {
+            // The C library treats a missing file like an empty one.
+            return Settings::parse(&std::fs::read("/etc/resolv.conf").unwrap_or_default());
+        }
+        Settings { servers: self.chosen_servers.to_vec(), search: Vec::new(), ndots: 1 }
     }
 
-    async fn query(&self, name: &str, records: RecordType) -> Result<Vec<RData>, SeedError> {
-        self.system.name_servers()?.query(name, records).await
+    fn note_found(&self, name: &str, full_name: Name) {
+        let mut found_as = self.found_as();
+        found_as.insert(name.to_owned(), full_name);
+        if found_as.len() > MAX_SEEDS {
+            found_as.pop_first();
+        }
     }
+
+    fn found_as(&self) -> MutexGuard<'_, BTreeMap<String, Name>> {
+        self.found_as.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Settings {
+    /// Ignores invalid lines and domains.
+    fn parse(text: &[u8]) -> Self {
+        let text = String::from_utf8_lossy(text);
+        let (config, _errors) = resolv_conf::Config::parse_with_errors(text.as_bytes());
+        let mut servers = Vec::new();
+        for server in &config.nameservers {
+            servers.push(SocketAddr::new(server.into(), DNS_PORT));
+        }
+        if servers.is_empty() {
+            servers.push((Ipv4Addr::LOCALHOST, DNS_PORT).into());
+        }
+        let domains = config.get_last_search_or_domain();
+        let search = domains.filter_map(|domain| Name::from_ascii(domain).ok()).collect();
+        Self { servers, search, ndots: config.ndots as usize }
+    }
+
+    /// Returns the full names to try for `name`, in the order of resolv.conf(5).
+    fn full_names(&self, name: &str) -> Result<Vec<Name>, SeedError> {
+        let mut plain = Name::from_ascii(name).map_err(|e| SeedError::Other(e.to_string()))?;
+        if plain.is_fqdn() {
+            return Ok(vec![plain]);
+        }
+        let mut names = Vec::new();
+        for domain in &self.search {
+            // A name that becomes too long is skipped.
+            names.extend(plain.clone().append_domain(domain));
+        }
+        plain.set_fqdn(true);
+        if name.matches('.').count() >= self.ndots || plain.is_localhost() {
+            names.insert(0, plain);
+        } else {
+            names.push(plain);
+        }
+        Ok(names)
+    }
+}
+
+fn hosts_file(host: &str, family: RecordType) -> Vec<IpAddr> {
+    let (Ok(name), Ok(hosts)) = (host.parse(), Hosts::from_system()) else { return Vec::new() };
+    let Some(lookup) = hosts.lookup_static_host(&Query::query(name, family)) else {
+        return Vec::new();
+    };
+    lookup.answers().iter().filter_map(|record| record.data.ip_addr()).collect()
 }
 
 /// Returns whether an address belongs to this host.
-fn is_own(ip: &IpAddr) -> bool {
-    UdpSocket::bind((*ip, 0)).is_ok()
-}
-
-/// Returns the addresses of both families. If both look-ups failed, returns the more serious error.
-async fn both(
-    a: impl Future<Output = Result<Vec<IpAddr>, SeedError>>,
-    aaaa: impl Future<Output = Result<Vec<IpAddr>, SeedError>>,
-) -> Result<Vec<IpAddr>, SeedError> {
-    let mut a = std::pin::pin!(a);
-    let mut aaaa = std::pin::pin!(aaaa);
-    let (first, second) = tokio::select! {
-        v4 = &mut a => {
-            let grace = if v4.is_ok() { OTHER_FAMILY_GRACE } else { LOOKUP_TIMEOUT };
-            (v4, tokio::time::timeout(grace, aaaa).await)
-        }
-        v6 = &mut aaaa => {
-            let grace = if v6.is_ok() { OTHER_FAMILY_GRACE } else { LOOKUP_TIMEOUT };
-            (v6, tokio::time::timeout(grace, a).await)
-        }
-    };
-    match (first, second.unwrap_or(Err(SeedError::Timeout))) {
-        (Ok(mut first), Ok(second)) => {
-            first.extend(second);
-            first.sort_unstable();
-            first.dedup();
-            Ok(first)
-        }
-        (Ok(ips), Err(_)) | (Err(_), Ok(ips)) => Ok(ips),
-        (Err(one), Err(other)) => Err(more_severe(one, other)),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::future::{pending, ready};
-
-    use tokio::time::Instant;
-
-    use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn silent_family_delays_the_other_by_300_ms() {
-        let found = Ok(vec![IpAddr::from([10, 0, 0, 1])]);
-        let start = Instant::now();
-        assert_eq!(both(ready(found.clone()), pending()).await, found);
-        assert_eq!(start.elapsed(), Duration::from_millis(300));
-        assert_eq!(both(pending(), ready(found.clone())).await, found);
-        assert_eq!(start.elapsed(), Duration::from_millis(600));
-    }
+fn is_own(ip: IpAddr) -> bool {
+    std::net::UdpSocket::bind((ip, 0)).is_ok()
 }

@@ -23,17 +23,27 @@ pub(super) const GATHER_TIMEOUT: Duration = Duration::from_millis(4_700);
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct ResolverSettings {
-    /// The name servers to query, over UDP and TCP. If empty, those of the system
-    /// (`/etc/resolv.conf`).
+    /// The name servers to query, over UDP and TCP. If empty, the node queries those of `/etc/resolv.conf`, and also asks
+    /// the resolver of the operating system.
     #[cfg(feature = "dns")]
     pub nameservers: Vec<SocketAddr>,
 }
 
-#[cfg(feature = "dns")]
 impl ResolverSettings {
     /// Uses these name servers instead of those of the system.
+    #[cfg(feature = "dns")]
     pub fn with_nameservers(nameservers: Vec<SocketAddr>) -> Self {
         Self { nameservers }
+    }
+
+    #[cfg(feature = "dns")]
+    pub(super) const fn uses_system(&self) -> bool {
+        self.nameservers.is_empty()
+    }
+
+    #[cfg(not(feature = "dns"))]
+    pub(super) const fn uses_system(&self) -> bool {
+        true
     }
 }
 
@@ -44,6 +54,11 @@ pub(crate) trait NameService: Debug + Send + Sync {
 
     /// Returns the targets of an SRV name.
     fn targets<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Vec<Target>, SeedError>>;
+
+    /// Returns the name with the search domain in which it was last found, or else all full names that are tried.
+    fn full_names(&self, _name: &str) -> Vec<String> {
+        Vec::new()
+    }
 }
 
 /// A target of an SRV record.

@@ -5,16 +5,14 @@
 
 #[cfg(feature = "dns")]
 mod dns;
-#[cfg(not(feature = "dns"))]
-mod getaddrinfo;
+mod hosts;
 mod lookup;
 #[cfg(feature = "dns")]
 mod name_servers;
 mod resolver;
 mod sources;
 mod syntax;
-#[cfg(feature = "dns")]
-mod system_files;
+mod system;
 
 use std::net::SocketAddr;
 
@@ -52,4 +50,17 @@ pub enum SeedError {
     /// Any other error, for example no configured name server or an unreadable file.
     #[error("{0}")]
     Other(String),
+}
+
+impl SeedError {
+    /// Returns how little the error says about the name. After an error of the server, the record may still exist.
+    const fn severity(&self) -> u8 {
+        match self {
+            Self::NoSuchName => 0,
+            Self::NoData => 1,
+            Self::Timeout => 2,
+            Self::ServerFailure(_) => 3,
+            Self::NotAllowed(_) | Self::Other(_) => 4,
+        }
+    }
 }

@@ -1,23 +1,16 @@
-//! Resolves seeds to addresses. `dns` asks name servers; without the feature `dns`, `getaddrinfo` asks the resolver of the
-//! operating system.
+//! Resolves seeds to addresses.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use chisme_proto::{Contact, DEFAULT_PORT, MAX_SEEDS, NodeName, PORT_SPAN};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-#[cfg(feature = "dns")]
-use super::dns::Lookup;
-#[cfg(not(feature = "dns"))]
-use super::getaddrinfo::Lookup;
-use super::lookup::{
-    GATHER_TIMEOUT, LOOKUP_TIMEOUT, NameService, ResolverSettings, Target, gather,
-};
+use super::hosts::HostNames;
+use super::lookup::{GATHER_TIMEOUT, LOOKUP_TIMEOUT, NameService, ResolverSettings, gather};
 use super::syntax::SeedKind;
 use super::{Seed, SeedError};
-use crate::system::BoxFuture;
 
 /// Resolves seeds. Clones share one resolver. Nothing is cached, so the next look-up sees a changed
 /// record.
@@ -27,7 +20,7 @@ pub struct Resolver(Arc<dyn NameService>);
 impl Resolver {
     /// Returns a resolver with these settings. It reads and sends nothing before the first look-up.
     pub fn new(settings: ResolverSettings) -> Self {
-        Self::with(Arc::new(SystemNames(Lookup::new(settings))))
+        Self::with(Arc::new(HostNames::new(settings)))
     }
 
     pub(crate) fn with(names: Arc<dyn NameService>) -> Self {
@@ -46,6 +39,16 @@ impl Resolver {
             .unwrap_or(Err(SeedError::Timeout))?;
         found.truncate(MAX_SEEDS);
         Ok(found)
+    }
+
+    /// Returns the full DNS names that `seed` stands for. Empty for an address.
+    pub(super) fn full_names(&self, seed: &Seed) -> Vec<String> {
+        let name = match &seed.kind {
+            SeedKind::Address(_) => return Vec::new(),
+            SeedKind::Host { host: name, .. } | SeedKind::Service(name) => name,
+            SeedKind::Node { name, .. } => name.host(),
+        };
+        if name.parse::<IpAddr>().is_ok() { Vec::new() } else { self.0.full_names(name) }
     }
 
     async fn look_up(&self, seed: &Seed) -> Result<Vec<Contact>, SeedError> {
@@ -110,40 +113,7 @@ impl Resolver {
     }
 }
 
-/// The names that this host knows.
-#[derive(Debug)]
-struct SystemNames(Lookup);
-
-impl NameService for SystemNames {
-    /// If this host's own name cannot be resolved, it stands for loopback.
-    fn addresses<'a>(&'a self, host: &'a str) -> BoxFuture<'a, Result<Vec<IpAddr>, SeedError>> {
-        Box::pin(async move {
-            match self.0.addresses(host).await {
-                Err(_) if is_this_host(host) => {
-                    Ok(vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()])
-                }
-                result => result,
-            }
-        })
-    }
-
-    fn targets<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Vec<Target>, SeedError>> {
-        Box::pin(self.0.targets(name))
-    }
-}
-
 fn contacts_at(ips: &[IpAddr], port: u16) -> Vec<Contact> {
     let addrs = ips.iter().map(|&ip| SocketAddr::new(ip, port));
     addrs.map(|addr| Contact { addr, wanted_name: None }).collect()
-}
-
-/// Returns whether `host` is the name of this machine, with or without its domain.
-fn is_this_host(host: &str) -> bool {
-    let uname = rustix::system::uname();
-    let Ok(own) = uname.nodename().to_str() else { return false };
-    if host.eq_ignore_ascii_case(own) {
-        return true;
-    }
-    let own_without_domain = own.split('.').next().unwrap_or_default();
-    host.eq_ignore_ascii_case(own_without_domain)
 }

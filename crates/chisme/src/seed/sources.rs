@@ -32,6 +32,11 @@ pub trait SeedSource: Send + Sync + 'static {
     /// Returns the addresses to dial now. The node never removes a member because its address is
     /// missing here.
     fn contacts(&self) -> SeedFuture<'_>;
+
+    /// Returns the full DNS names of the last look-up, for the status and the log. Default: none.
+    fn full_names(&self) -> Vec<String> {
+        Vec::new()
+    }
 }
 
 /// A fixed list of contacts.
@@ -83,6 +88,10 @@ impl SeedSource for DnsSeeds {
 
     fn contacts(&self) -> SeedFuture<'_> {
         Box::pin(self.resolver.contacts(&self.seed))
+    }
+
+    fn full_names(&self) -> Vec<String> {
+        self.resolver.full_names(&self.seed)
     }
 }
 
@@ -208,6 +217,8 @@ pub enum SeedOutcome {
 pub struct SeedStatus {
     /// Its name.
     pub source: String,
+    /// The DNS name with the search domain in which it was found, or else all full names that were tried.
+    pub full_names: Vec<String>,
     /// The result of its last look-up.
     pub last: SeedOutcome,
     /// When that look-up ended.
@@ -236,10 +247,13 @@ pub(crate) struct SeedAddresses {
     pub(crate) others: Vec<SocketAddr>,
     /// The addresses of this node.
     pub(crate) own: Vec<SocketAddr>,
+    /// The DNS names that were looked up.
+    pub(crate) full_names: Vec<String>,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Answer {
+    full_names: Vec<String>,
     last: SeedOutcome,
     at: Option<SystemTime>,
     good: Vec<Contact>,
@@ -303,6 +317,12 @@ impl Seeds {
         })
     }
 
+    /// Returns whether the last look-up of every source has found contacts.
+    pub(crate) fn have_all_found(&self) -> bool {
+        let answers = self.answers.lock().unwrap_or_else(PoisonError::into_inner);
+        answers.iter().all(|answer| matches!(answer.last, SeedOutcome::Found(1..)))
+    }
+
     /// Returns the contacts in use of all sources.
     fn known(&self) -> Vec<Contact> {
         let answers = self.answers.lock().unwrap_or_else(PoisonError::into_inner);
@@ -311,6 +331,7 @@ impl Seeds {
 
     fn note(&self, n: usize, result: Result<Vec<Contact>, SeedError>, now: SystemTime) {
         let source = self.sources[n].name();
+        let full_names = self.sources[n].full_names();
         let result = result.and_then(|contacts| self.restrict(contacts));
         let mut answers = self.answers.lock().unwrap_or_else(PoisonError::into_inner);
         let answer = &mut answers[n];
@@ -319,8 +340,9 @@ impl Seeds {
             Err(error) => SeedOutcome::Failed(error.clone()),
         };
         if answer.last != last {
-            log_change(&source, &last);
+            log_change(&source, &full_names, &last);
         }
+        answer.full_names = full_names;
         answer.last = last;
         answer.at = Some(now);
         if let Ok(mut contacts) = result
@@ -370,6 +392,7 @@ impl Seeds {
                 addresses.others.push(addr);
             }
         }
+        addresses.full_names = self.status().into_iter().flat_map(|seed| seed.full_names).collect();
         addresses
     }
 
@@ -380,6 +403,7 @@ impl Seeds {
         for (source, answer) in self.sources.iter().zip(answers.iter()) {
             all.push(SeedStatus {
                 source: source.name(),
+                full_names: answer.full_names.clone(),
                 last: answer.last.clone(),
                 at: answer.at,
                 contacts: answer.good.iter().map(|contact| contact.addr).collect(),
@@ -392,14 +416,14 @@ impl Seeds {
 
 /// Logs the result of a look-up. It is called only when the result changes, because look-ups may
 /// run every second.
-fn log_change(source: &str, outcome: &SeedOutcome) {
+fn log_change(source: &str, full_names: &[String], outcome: &SeedOutcome) {
     match outcome {
         SeedOutcome::NotAsked => {}
         SeedOutcome::Found(n) => {
-            tracing::info!(target: "chisme::seed", source, contacts = n, "seeds found");
+            tracing::info!(target: "chisme::seed", source, ?full_names, contacts = n, "seeds found");
         }
         SeedOutcome::Failed(error) => tracing::warn!(
-            target: "chisme::seed", source, %error,
+            target: "chisme::seed", source, ?full_names, %error,
             "seed {source}: {error}; asking again, and keeping what was known"
         ),
     }

@@ -29,6 +29,13 @@ pub(crate) fn event(event: &Event) {
             peer = %m.name, addr = %m.endpoints, tags = m.record.tags.len(), services = services(m),
             "member changed its address, tags or services"
         ),
+        Event::Unreachable(m) => tracing::warn!(
+            peer = %m.name, addr = %m.endpoints,
+            "member unreachable: it is up, but answers this node at none of its addresses, so calls to its services may fail"
+        ),
+        Event::Reachable(m) => {
+            tracing::info!(peer = %m.name, addr = %m.endpoints, "member reachable again")
+        }
         Event::CutOff => tracing::warn!("no member answers: this node may be cut off"),
         Event::Reconnected => tracing::info!("a member answers again"),
         Event::NameConflict { name, holder, claimant, ours } => {

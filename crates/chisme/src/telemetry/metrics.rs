@@ -128,6 +128,8 @@ pub(crate) fn event(event: &Event) {
         Event::Up(_) => "up",
         Event::Suspect(_) => "suspect",
         Event::Busy(_) => "busy",
+        Event::Unreachable(_) => "unreachable",
+        Event::Reachable(_) => "reachable",
         Event::Recovered(_) => "recovered",
         Event::Down(Member { down_cause: Some(cause), .. }) => {
             let detected_by = if cause.reported_by.is_some() { "peer" } else { "self" };

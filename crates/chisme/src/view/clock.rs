@@ -68,6 +68,8 @@ impl Clock {
             NodeEvent::Down(view) => Event::Down(self.member(view)),
             NodeEvent::Left(view) => Event::Left(self.member(view)),
             NodeEvent::Updated(view) => Event::Updated(self.member(view)),
+            NodeEvent::Unreachable(view) => Event::Unreachable(self.member(view)),
+            NodeEvent::Reachable(view) => Event::Reachable(self.member(view)),
             NodeEvent::SelfUpdated(view) => {
                 let mut member = self.member(view);
                 member.is_local = true;

@@ -38,6 +38,10 @@ pub enum Event {
     /// The endpoints, tags or services of a member changed while it was up. The member has its present ones, even if this
     /// reader is late. It can be this node itself (`is_local`).
     Updated(Member),
+    /// A member with services is up, but answers this node at none of its addresses. Its instances come last.
+    Unreachable(Member),
+    /// An unreachable member answers this node directly again.
+    Reachable(Member),
     /// Members are missing, and nobody answers this node. It may be cut off: see [`Health`](crate::Health).
     CutOff,
     /// A member answers this node again.

@@ -79,6 +79,8 @@ const fn changed_member(event: &NodeEvent) -> Option<&NodeName> {
         | NodeEvent::Suspect(view)
         | NodeEvent::Busy(view)
         | NodeEvent::Recovered(view)
+        | NodeEvent::Unreachable(view)
+        | NodeEvent::Reachable(view)
         | NodeEvent::Down(view)
         | NodeEvent::Left(view)
         | NodeEvent::Updated(view) => Some(&view.name),

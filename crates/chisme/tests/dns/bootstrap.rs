@@ -134,3 +134,33 @@ async fn dead_addresses_do_not_hide_live_seed() {
     let b = builder.start().await.expect("started");
     b.wait_for_members(2, DEADLINE).await.expect("it finds the live seed");
 }
+
+#[tokio::test]
+async fn node_that_requires_seeds_is_first_only_if_dns_names_it() {
+    let server = NameServer::start().await;
+    let seed = "_chisme._udp.pods.test";
+    let strict = Cluster::builder("a@h")
+        .cookie(Cookie::new("a cookie for these tests").expect("long enough"))
+        .bind(([127, 0, 0, 1], 0).into())
+        .seed(seed)
+        .require_seeds(true)
+        .resolver(ResolverSettings::with_nameservers(vec![server.addr()]));
+    let strict = strict.start().await.expect("started");
+    let lenient = node("b@h", "127.0.0.1:0", "missing.test", &server).await;
+    let until = async |holds: &dyn Fn() -> bool| {
+        let mut polls = tokio::time::interval(Duration::from_millis(20));
+        while !holds() {
+            polls.tick().await;
+        }
+    };
+    tokio::time::timeout(DEADLINE, until(&|| lenient.is_ready())).await.expect("no such name");
+    while strict.status().await.expect("runs").seeds[0].last == SeedOutcome::NotAsked {
+        tokio::task::yield_now().await;
+    }
+    assert_eq!(strict.status().await.expect("runs").seeds[0].full_names, [format!("{seed}.")]);
+    assert_eq!(strict.readiness(), Err(chisme::NotReady::SeedsUnresolved));
+
+    server.set("a.pods.test.", [ip("127.0.0.1")]).await;
+    server.set("_chisme._udp.pods.test.", [srv(0, 0, port(&strict), "a.pods.test.")]).await;
+    tokio::time::timeout(DEADLINE, until(&|| strict.is_ready())).await.expect("it is named");
+}

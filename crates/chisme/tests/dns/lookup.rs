@@ -214,21 +214,15 @@ async fn invalid_answers_give_no_contacts() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn second_server_replaces_silent_one_after_300_ms() {
+async fn silent_first_server_causes_no_delay() {
+    let _stopped = stop_clock();
     let server = NameServer::start().await;
     let silent = UdpSocket::bind("127.0.0.1:0").await.expect("bound");
     let servers = vec![silent.local_addr().expect("bound"), server.addr()];
     let resolver = Resolver::new(ResolverSettings::with_nameservers(servers));
     server.set("x.test.", ["10.0.0.1", "fd00::1"].map(ip)).await;
-    let start = Instant::now();
-    let lookup = tokio::spawn(async move { look_up(&resolver, "x.test").await });
-    tokio::time::sleep(Duration::from_millis(300)).await;
-    let _stopped = stop_clock();
-    assert_eq!(
-        lookup.await.expect("no panic").expect("found"),
-        ["10.0.0.1:4747", "[fd00::1]:4747"]
-    );
-    assert_eq!(start.elapsed(), Duration::from_millis(300));
+    let found = look_up(&resolver, "x.test").await.expect("found");
+    assert_eq!(found, ["10.0.0.1:4747", "[fd00::1]:4747"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -270,4 +264,25 @@ async fn own_host_name_falls_back_to_loopback() {
     assert!(found.expect("found").len() >= 16);
     let missing = resolver.contacts(&"n1@missing.test".parse().expect("a seed")).await;
     assert_eq!(missing, Err(SeedError::NoSuchName));
+}
+
+/// The server has no TCP port, and sets the truncation bit in each answer.
+#[tokio::test]
+async fn truncated_answer_is_used_if_tcp_fails() {
+    let server = NameServer::start().await;
+    server.set("pods.test.", [ip("10.0.0.1")]).await;
+    let front = UdpSocket::bind("127.0.0.1:0").await.expect("bound");
+    let resolver = asking(front.local_addr().expect("bound"));
+    let upstream = UdpSocket::bind("127.0.0.1:0").await.expect("bound");
+    upstream.connect(server.addr()).await.expect("connected");
+    tokio::spawn(async move {
+        let mut message = [0; 1500];
+        while let Ok((len, client)) = front.recv_from(&mut message).await {
+            upstream.send(&message[..len]).await.expect("sent");
+            let len = upstream.recv(&mut message).await.expect("an answer");
+            message[2] |= 0x02;
+            front.send_to(&message[..len], client).await.expect("sent");
+        }
+    });
+    assert_eq!(look_up(&resolver, "pods.test").await.expect("found"), ["10.0.0.1:4747"]);
 }

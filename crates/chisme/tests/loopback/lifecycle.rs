@@ -157,7 +157,7 @@ async fn node_that_has_ended_owns_nothing() {
         }
         assert!(select::owner(&a.instances("shards"), "key").is_none(), "{ending}");
         assert!(select::owner(&a.members(), "key").is_none(), "{ending}");
-        assert!(a.snapshot().oldest().is_none() && !a.is_ready(Duration::ZERO), "{ending}");
+        assert!(a.snapshot().oldest().is_none() && !a.is_ready(), "{ending}");
         assert_eq!((watch.next().await, watch.next().await), (Some(Vec::new()), None));
         assert_eq!(a.wait_for_members(1, SOON).await, Err(WaitError::Stopped(Stopped)));
     }

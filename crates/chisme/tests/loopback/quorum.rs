@@ -35,14 +35,15 @@ async fn refused_or_stopped_node_is_never_ready() {
     // but told of the newer one.
     tokio::time::sleep(Duration::from_millis(2)).await;
     let impostor = started("a@h").await;
-    assert!(a.is_ready(Duration::ZERO) && !a.is_ready(Duration::MAX), "it may be the first one");
+    assert!(a.is_ready(), "a node without seeds is the first one");
     join(&b, &a).await;
-    assert!(a.is_ready(Duration::MAX) && b.is_ready(Duration::MAX));
+    assert!(a.is_ready() && b.is_ready());
     let seed = b.local_addrs()[0].to_string();
     impostor.connect(&seed).await.expect_err("the name is taken");
-    assert!(impostor.health().is_refused && !impostor.is_ready(Duration::ZERO));
+    assert!(impostor.health().is_refused);
+    assert_eq!(impostor.readiness(), Err(chisme::NotReady::Refused));
     a.leave().await;
-    assert!(!a.is_ready(Duration::ZERO));
+    assert_eq!(a.readiness(), Err(chisme::NotReady::Stopped));
 }
 
 #[tokio::test]

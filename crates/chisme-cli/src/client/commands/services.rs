@@ -83,7 +83,7 @@ async fn follow(agent: &Client, name: &str, json: bool) -> anyhow::Result<()> {
         // The agent returns them in random order. Sort them, so that only real changes are printed.
         instances.sort_by_key(|instance| {
             let member = &instance.member;
-            (!member.is_local, instance.is_suspected(), member.name.clone())
+            (!member.is_local, instance.is_in_doubt(), member.name.clone())
         });
         if printed.as_ref() != Some(&instances) {
             print(&instances, json)?;

@@ -27,6 +27,9 @@ fn text(report: &StatusReport, socket: &Path) -> String {
     let name = format!("{} (pid {}, session {})", report.name, report.pid, report.session);
     lines.push(("node", name));
     lines.push(("state", report.health.state.to_string()));
+    if let Some(why) = &report.not_ready {
+        lines.push(("not ready", why.clone()));
+    }
     lines.push(("socket", socket.display().to_string()));
     lines.push(("cluster", report.cluster.clone()));
     lines.push(("cookie", format!("from {}", report.cookie)));
@@ -93,6 +96,9 @@ fn seed_text(seed: &SeedRow, report: &StatusReport) -> String {
         text += &format!(" [{}]", join(&seed.contacts));
     }
     text += &format!(" (from {})", report.seeds_from);
+    if report.up == 1 && !seed.full_names.is_empty() {
+        text += &format!("; looked up as {}", seed.full_names.join(", "));
+    }
     if let Some(at) = &seed.answered {
         text += &format!("; last answered at {at}");
     } else if !seed.contacts.is_empty() {
@@ -172,12 +178,14 @@ mod tests {
                 },
             ],
             health: chisme::Health::default(),
+            not_ready: None,
             up: 2,
             down: 1,
             left: 0,
             seeds_from: "the default".to_owned(),
             seeds: vec![SeedRow {
                 source: "malla.local".to_owned(),
+                full_names: vec!["malla.local.corp.test.".to_owned()],
                 last: "no_such_name".to_owned(),
                 detail: "no such name".to_owned(),
                 at: None,
@@ -210,5 +218,7 @@ mod tests {
         }
         report.seeds[0].contacts = vec![([127, 0, 0, 1], 4747).into()];
         assert!(text(&report, socket).contains("; this node itself"));
+        report.up = 1;
+        assert!(text(&report, socket).contains("; looked up as malla.local.corp.test."));
     }
 }

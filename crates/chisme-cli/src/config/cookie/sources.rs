@@ -66,15 +66,19 @@ impl CookieSources {
 
     /// Returns the file from which the cookie comes, if it comes from one.
     pub(crate) fn used_file(&self) -> Option<PathBuf> {
+        // It may be a link, and its target is what has to change.
+        self.named_file()?.canonicalize().ok()
+    }
+
+    /// Like [`used_file`](Self::used_file), but does not follow links.
+    pub(crate) fn named_file(&self) -> Option<PathBuf> {
         if self.text.is_some() {
             return None;
         }
-        let path = match &self.file {
-            Some((_, path)) => path.clone(),
-            None => default_files().into_iter().find(|path| path.exists())?,
-        };
-        // It may be a link, and its target is what has to change.
-        path.canonicalize().ok()
+        match &self.file {
+            Some((_, path)) => Some(path.clone()),
+            None => default_files().into_iter().find(|path| path.exists()),
+        }
     }
 }
 

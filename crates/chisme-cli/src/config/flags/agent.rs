@@ -103,6 +103,10 @@ pub(crate) struct AgentArgs {
         help_heading = "Network"
     )]
     pub(crate) connect: Vec<Seed>,
+    /// Whether the agent is only ready after it has joined, or when its seeds resolve to itself alone. Turn it on if the seeds
+    /// list all running nodes, as on Kubernetes. Otherwise the agent also starts a cluster if no node runs at any seed.
+    #[arg(long, value_name = "BOOL", action = ArgAction::Set, default_value_t = false, help_heading = "Network")]
+    pub(crate) require_seeds: bool,
     /// The DNS server to ask instead of the system's (repeatable).
     #[arg(
         long,
@@ -215,6 +219,7 @@ Configuration file (TOML):
 Signals:
   SIGTERM and Ctrl-C leave the cluster gracefully, a second one stops at once.
   SIGHUP reads the seeds, tags and services of the configuration file and the cookies again.
+  Changed cookie files need no signal.
   An agent leaves when its terminal closes, unless `nohup` or `setsid` has started it.
 
 Examples:

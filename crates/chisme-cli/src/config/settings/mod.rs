@@ -109,9 +109,15 @@ impl Settings {
 
     /// Returns the files that SIGHUP reads again.
     pub(crate) fn files(&self) -> Vec<PathBuf> {
-        let mut files = self.args.accept_cookie_file.clone();
+        let mut files = self.cookie_files();
         files.extend(self.args.config.clone());
-        files.extend(self.cookie.used_file());
+        files
+    }
+
+    /// Returns the files with cookies, by the paths that name them. Those may be links.
+    pub(crate) fn cookie_files(&self) -> Vec<PathBuf> {
+        let mut files = self.args.accept_cookie_file.clone();
+        files.extend(self.cookie.named_file());
         files
     }
 

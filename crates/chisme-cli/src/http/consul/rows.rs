@@ -135,8 +135,8 @@ pub(super) trait Row: Serialize + 'static {
 
 /// Returns the address at which a member has its services, IPv4 first.
 fn address(member: &Member) -> String {
-    match member.endpoints.iter().next() {
-        Some(addr) => addr.ip().to_string(),
+    match member.service_ips().next() {
+        Some(ip) => ip.to_string(),
         None => String::new(),
     }
 }
@@ -144,9 +144,9 @@ fn address(member: &Member) -> String {
 impl NodeRow {
     fn new(member: &Member, cluster: &str) -> Self {
         let mut tagged_addresses = BTreeMap::new();
-        for addr in member.endpoints.iter() {
-            let family = if addr.is_ipv4() { "lan_ipv4" } else { "lan_ipv6" };
-            tagged_addresses.insert(family, addr.ip().to_string());
+        for ip in member.service_ips() {
+            let family = if ip.is_ipv4() { "lan_ipv4" } else { "lan_ipv6" };
+            tagged_addresses.insert(family, ip.to_string());
         }
         Self {
             id: member.name.to_string(),

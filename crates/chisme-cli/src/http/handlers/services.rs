@@ -53,7 +53,7 @@ pub(crate) async fn instances(
     let mut instances = snapshot.instances(&name);
     // The same order as `Cluster::instances`, which would take another snapshot.
     instances.shuffle(&mut rand::rng());
-    instances.sort_by_key(|one| (!one.member.is_local, one.is_suspected()));
+    instances.sort_by_key(|one| (!one.member.is_local, one.is_in_doubt()));
     let keys = InstanceKey::find_all(&snapshot, &instances);
     list(&shared.agent.cluster, snapshot, keys, |snapshot, key| key.instance(snapshot))
 }

@@ -1,12 +1,10 @@
 //! The state of the agent itself: the web page, the probes, the metrics and the status report.
 
-use std::time::Duration;
-
 use axum::Json;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use chisme::Health;
+use chisme::{Health, NodeState};
 use tokio::task::JoinSet;
 
 use crate::api::status::Readiness;
@@ -16,9 +14,6 @@ use crate::http::handler_state::HandlerState;
 use crate::http::openapi::responses::Unavailable;
 use crate::process::panics::{self, Panicked};
 
-/// A node that meets nobody is ready after this time. It may be the first one, or the last one left.
-const READY_ALONE_AFTER: Duration = Duration::from_secs(10);
-
 /// A page that shows the agent and its cluster.
 const PAGE: &str = include_str!("../page.html");
 
@@ -26,7 +21,7 @@ const PAGE: &str = include_str!("../page.html");
 const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; connect-src 'self'; img-src data:; script-src 'unsafe-inline'; \
      style-src 'unsafe-inline'; frame-ancestors 'none'";
 
-/// Whether the agent is ready: it has joined the cluster, or met nobody for 10 seconds.
+/// Whether the agent is ready: it has joined the cluster, or is its first node.
 #[cfg_attr(test, utoipa::path(
     get, path = "/ready",
     responses(
@@ -36,17 +31,15 @@ const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; connect-src 'self'; i
 ))]
 pub(crate) async fn ready(State(shared): State<HandlerState>) -> Response {
     let cluster = &shared.agent.cluster;
-    let ready = cluster.is_ready(READY_ALONE_AFTER);
-    let health = cluster.health();
-    let reason = match ready {
-        true if health.state.has_joined() => "the node has joined the cluster",
-        true => "the node has met nobody: it may be the first one",
-        false if !cluster.snapshot().local().state.is_up() => "the node is leaving the cluster",
-        false if health.is_refused => "the cluster refuses this node: `chisme status` says why",
-        false => "the node is looking for others",
+    let (ready, reason) = match cluster.readiness() {
+        Err(why) => (false, why.to_string()),
+        Ok(()) if cluster.health().state == NodeState::First => {
+            (true, "the node is the first of its cluster".to_owned())
+        }
+        Ok(()) => (true, "the node has joined the cluster".to_owned()),
     };
     let status = if ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
-    (status, Json(Readiness { ready, reason: reason.to_owned() })).into_response()
+    (status, Json(Readiness { ready, reason })).into_response()
 }
 
 /// A page for people: members, services, seeds and events.

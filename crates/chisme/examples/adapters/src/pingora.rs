@@ -27,7 +27,7 @@ impl ServiceDiscovery for Instances {
         let mut has_unsuspected = false;
         for instance in self.cluster.instances(&self.service) {
             // Those on suspected members come last. They may not answer, so they are only used if there are no others.
-            if instance.is_suspected() && has_unsuspected {
+            if instance.is_in_doubt() && has_unsuspected {
                 break;
             }
             // If all weights were 0, the load balancer would panic.
@@ -36,7 +36,7 @@ impl ServiceDiscovery for Instances {
                 && weight > 0
             {
                 backends.insert(Backend::new_with_weight(&addr.to_string(), weight)?);
-                has_unsuspected |= !instance.is_suspected();
+                has_unsuspected |= !instance.is_in_doubt();
             }
         }
         Ok((backends, HashMap::new()))

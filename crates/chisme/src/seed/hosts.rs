@@ -1,0 +1,223 @@
+//! Finds the addresses of a host name: asks DNS and the operating system side by side, and merges their answers.
+//!
+//! A look-up does not wait for its slowest query. That query goes on, and the next look-up of the name gets its addresses.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use chisme_proto::MAX_SEEDS;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout_at};
+
+#[cfg(feature = "dns")]
+use super::dns::{Dns, RecordType};
+use super::lookup::{GATHER_TIMEOUT, NameService, Target};
+use super::{ResolverSettings, SeedError, system};
+use crate::system::BoxFuture;
+
+/// How long a look-up waits for further queries once it has addresses.
+const GRACE: Duration = Duration::from_millis(300);
+
+/// The names that this host knows.
+#[derive(Debug)]
+pub(super) struct HostNames {
+    #[cfg(feature = "dns")]
+    dns: Dns,
+    /// False if the user has chosen name servers.
+    asks_system: bool,
+    /// The queries that have outlived their look-up, for at most [`MAX_SEEDS`] names.
+    late: Mutex<BTreeMap<String, Queries>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Source {
+    #[cfg(feature = "dns")]
+    Dns(RecordType),
+    System,
+}
+
+type Addresses = Result<Vec<IpAddr>, SeedError>;
+
+/// The running queries for one name, at most one for each source.
+#[derive(Debug, Default)]
+struct Queries {
+    tasks: JoinSet<(Source, Addresses)>,
+    running: BTreeSet<Source>,
+}
+
+impl HostNames {
+    /// Reads and sends nothing yet.
+    pub(super) fn new(settings: ResolverSettings) -> Self {
+        Self {
+            asks_system: settings.uses_system(),
+            #[cfg(feature = "dns")]
+            dns: Dns::new(settings.nameservers),
+            late: Mutex::default(),
+        }
+    }
+
+    async fn look_up(&self, host: &str) -> Addresses {
+        let mut queries = self.late().remove(host).unwrap_or_default();
+        let mut found = queries.take_late_addresses();
+        let mut inherited = queries.running.clone();
+        self.start(host, &mut queries);
+
+        let mut errors = BTreeMap::new();
+        let mut deadline = Instant::now() + GATHER_TIMEOUT;
+        loop {
+            if !found.is_empty() {
+                deadline = deadline.min(Instant::now() + GRACE);
+            }
+            match timeout_at(deadline, queries.next()).await {
+                Ok(Some((_, Ok(ips)))) => found.extend(ips),
+                // The failure of an earlier query may be outdated.
+                Ok(Some((source, Err(_)))) if inherited.remove(&source) => {
+                    self.start_one(source, host, &mut queries);
+                }
+                Ok(Some((source, Err(error)))) => _ = errors.insert(source, error),
+                Ok(None) | Err(_) => break,
+            }
+        }
+        errors.extend(queries.running.iter().map(|source| (*source, SeedError::Timeout)));
+        self.keep(host, queries);
+        if found.is_empty() { Err(explain(errors)) } else { Ok(found.into_iter().collect()) }
+    }
+
+    fn start(&self, host: &str, queries: &mut Queries) {
+        #[cfg(feature = "dns")]
+        for family in [RecordType::A, RecordType::AAAA] {
+            self.start_one(Source::Dns(family), host, queries);
+        }
+        if self.asks_system {
+            self.start_one(Source::System, host, queries);
+        }
+    }
+
+    fn start_one(&self, source: Source, host: &str, queries: &mut Queries) {
+        let host = host.to_owned();
+        match source {
+            #[cfg(feature = "dns")]
+            Source::Dns(family) => queries.start(source, self.dns.clone().addresses(host, family)),
+            Source::System => queries.start(source, system::addresses(host)),
+        }
+    }
+
+    fn keep(&self, host: &str, queries: Queries) {
+        if queries.running.is_empty() {
+            return;
+        }
+        let mut late = self.late();
+        if late.len() >= MAX_SEEDS {
+            late.pop_first();
+        }
+        late.insert(host.to_owned(), queries);
+    }
+
+    fn late(&self) -> MutexGuard<'_, BTreeMap<String, Queries>> {
+        self.late.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl NameService for HostNames {
+    fn addresses<'a>(&'a self, host: &'a str) -> BoxFuture<'a, Addresses> {
+        Box::pin(async move {
+            match self.look_up(host).await {
+                Err(_) if is_this_host(host) => {
+                    Ok(vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()])
+                }
+                // Multicast DNS has no negative answers, and name servers need not answer for it (RFC 6762, section 22.1).
+                Err(_) if is_multicast_name(host) => Err(SeedError::NoSuchName),
+                result => result,
+            }
+        })
+    }
+
+    #[cfg(feature = "dns")]
+    fn targets<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Vec<Target>, SeedError>> {
+        Box::pin(self.dns.targets(name))
+    }
+
+    #[cfg(not(feature = "dns"))]
+    fn targets<'a>(&'a self, _: &'a str) -> BoxFuture<'a, Result<Vec<Target>, SeedError>> {
+        let why = "SRV records need the feature `dns` of the crate chisme";
+        Box::pin(async { Err(SeedError::Other(why.to_owned())) })
+    }
+
+    #[cfg(feature = "dns")]
+    fn full_names(&self, name: &str) -> Vec<String> {
+        self.dns.full_names(name)
+    }
+}
+
+impl Queries {
+    fn start(&mut self, source: Source, query: impl Future<Output = Addresses> + Send + 'static) {
+        if self.running.insert(source) {
+            self.tasks.spawn(async move { (source, query.await) });
+        }
+    }
+
+    /// Returns the addresses that have arrived since the last look-up.
+    fn take_late_addresses(&mut self) -> BTreeSet<IpAddr> {
+        let mut found = BTreeSet::new();
+        while let Some(ended) = self.tasks.try_join_next() {
+            let Ok((source, result)) = ended else {
+                // The runtime of the last look-up has ended.
+                *self = Self::default();
+                break;
+            };
+            self.running.remove(&source);
+            found.extend(result.unwrap_or_default());
+        }
+        found
+    }
+
+    async fn next(&mut self) -> Option<(Source, Addresses)> {
+        let Ok((source, result)) = self.tasks.join_next().await? else {
+            *self = Self::default();
+            return None;
+        };
+        self.running.remove(&source);
+        Some((source, result))
+    }
+}
+
+/// Returns the error of a look-up without addresses. The system does not say whether a name exists, so DNS has precedence.
+fn explain(mut errors: BTreeMap<Source, SeedError>) -> SeedError {
+    let of_system = errors.remove(&Source::System);
+    let of_dns = errors.into_values().max_by_key(SeedError::severity);
+    of_dns.or(of_system).unwrap_or(SeedError::Timeout)
+}
+
+/// Returns whether `host` is the name of this machine, with or without its domain.
+fn is_this_host(host: &str) -> bool {
+    let uname = rustix::system::uname();
+    let Ok(own) = uname.nodename().to_str() else { return false };
+    let own_without_domain = own.split('.').next().unwrap_or_default();
+    host.eq_ignore_ascii_case(own) || host.eq_ignore_ascii_case(own_without_domain)
+}
+
+fn is_multicast_name(host: &str) -> bool {
+    host.split_once('.').is_some_and(|(_, domain)| domain.eq_ignore_ascii_case("local"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn late_answer_goes_to_the_next_lookup() {
+        let ip = IpAddr::from([10, 0, 0, 1]);
+        let mut queries = Queries::default();
+        queries.start(Source::System, async move {
+            tokio::time::sleep(Duration::from_secs(20)).await;
+            Ok(vec![ip])
+        });
+        queries.start(Source::System, async { unreachable!("the first query still runs") });
+        assert!(queries.take_late_addresses().is_empty());
+        tokio::time::sleep(Duration::from_secs(21)).await;
+        assert_eq!(queries.take_late_addresses(), [ip].into());
+        assert!(queries.running.is_empty());
+    }
+}

@@ -1,0 +1,112 @@
+# The steps and checks of the cases in `run`. They work in the namespace `$namespace`.
+
+kube() { "$here/kube" "$@"; }
+kubectl() { kube kubectl --namespace "$namespace" "$@"; }
+pods() { kubectl get pods --selector "app=$1" --output name; }
+in_pod() { kubectl exec "$1" --container chisme -- /chisme "${@:2}"; }
+rolled_out() { kubectl rollout status "deployment/$1" --timeout "${2:-180s}" >/dev/null 2>&1; }
+get() { kube run curl --noproxy '*' --silent --fail --max-time 2 "$1"; }
+
+# addresses APP [FILTER]: prints the addresses of the pods that are not being deleted.
+addresses() {
+    kubectl get pods --selector "app=$1" --no-headers \
+        --output 'custom-columns=IP:.status.podIP,END:.metadata.deletionTimestamp,READY:.status.containerStatuses[0].ready' |
+        awk -v filter="${2:-.}" '$1 != "<none>" && $2 == "<none>" && $3 ~ filter { print $1 }'
+}
+
+# answers PATH APP: prints the answer of each pod, whatever its status code.
+answers() {
+    local address
+    for address in $(addresses "$2"); do kube run curl --noproxy '*' --silent --max-time 2 "$address:4780$1" && echo; done
+}
+
+# eventually SECONDS COMMAND...
+eventually() {
+    local end=$((SECONDS + $1))
+    until "${@:2}"; do
+        [ $SECONDS -lt $end ] || { echo "after $1 s, this still fails: ${*:2}"; return 1; }
+        sleep 1
+    done
+}
+
+# The API server refuses every pod that does not meet the Pod Security level `restricted`.
+create_namespace() {
+    kube kubectl create namespace "$namespace" >/dev/null &&
+        kube kubectl label namespace "$namespace" pod-security.kubernetes.io/enforce=restricted >/dev/null &&
+        set_cookie chisme
+}
+
+# set_cookie SECRET
+set_cookie() {
+    kubectl create secret generic "$1" --from-literal "cookie=$(openssl rand -hex 32)" --dry-run=client --output yaml |
+        kubectl apply --filename - >/dev/null
+}
+
+# apply MANIFEST: only the images differ from the shipped file. A web server of busybox stands for the service of sidecar.yaml.
+apply() {
+    local server='touch /tmp/healthz; trap exit TERM; httpd -f -p 9002 -h /tmp \& wait'
+    sed -e 's|image: chisme$|image: chisme:test|' \
+        -e "s|^\( *\)image: .*/billing$|\1image: busybox:local\n\1args: [sh, -c, \"$server\"]|" "$manifests/$1" |
+        kubectl apply --filename - >/dev/null
+}
+
+start_agents() { apply agents.yaml && rolled_out chisme && all_see chisme 3; }
+
+# Starts an agent that joins the cluster of sidecar.yaml, and prints its address.
+start_client_agent() {
+    sed -e 's|image: chisme$|image: chisme:test|' -e 's/replicas: 3/replicas: 1/' -e 's/"chisme\.\$/"billing.$/' \
+        -e 's/CHISME_CONNECT, value: chisme/CHISME_CONNECT, value: billing-cluster/' "$manifests/agents.yaml" |
+        kubectl apply --filename - >/dev/null
+    rolled_out chisme && all_see chisme 4 >&2 && addresses chisme
+}
+
+# all_see APP MEMBERS
+all_see() { eventually 60 have_members "$@"; }
+have_members() { [ "$(answers /v1/health "$1" | grep -o '"alive":[0-9]*' | sort -u)" = "\"alive\":$2" ]; }
+
+set_dns_replicas() {
+    kube kubectl --namespace kube-system scale deployment coredns --replicas "$1" >/dev/null
+    [ "$1" = 0 ] || namespace=kube-system rolled_out coredns
+    [ "$1" != 0 ] || kube kubectl --namespace kube-system wait --for delete pod --selector app=coredns >/dev/null
+}
+
+# ready_pods_have_joined APP SECONDS COMMAND...: until the command succeeds, no two ready pods are each alone.
+ready_pods_have_joined() {
+    local end=$((SECONDS + $2)) address alone is_done=no
+    while [ $is_done = no ]; do
+        [ $SECONDS -lt $end ] || { echo "the pods are not ready after $2 s"; return 1; }
+        if "${@:3}" >/dev/null 2>&1; then is_done=yes; fi
+        alone=0
+        for address in $(addresses "$1" true); do
+            if is_alone "$1" "$address"; then alone=$((alone + 1)); fi
+        done
+        [ $alone -le 1 ] || { echo "$alone ready pods are alone"; return 1; }
+    done
+    [ $alone = 0 ] && echo "each pod had joined when it was ready"
+}
+
+is_alone() {
+    if [ "$1" = customers ]; then get "$2:4780/peers" | grep -qv ,; else get "$2:4780/v1/health" | grep -q '"state":"\(first\|joining\)"'; fi
+}
+
+# stays_stuck APP PODS: the rollout does not end within a minute, and keeps these pods.
+stays_stuck() {
+    local pod
+    ! rolled_out "$1" 60s || { echo "the rollout has ended, although no new pod could join"; return 1; }
+    for pod in $2; do kubectl wait "$pod" --for condition=Ready --timeout 1s >/dev/null || return; done
+}
+
+sealing_keys() { answers /v1/status chisme | grep -o '"keys":\[{"key":"[0-9a-f]*' | sort -u; }
+has_one_key_but() { [ "$(sealing_keys | wc -l)" = 1 ] && [ "$(sealing_keys)" != "$1" ]; }
+
+# add_dead_addresses COUNT: adds addresses without a pod to the headless service.
+add_dead_addresses() {
+    kubectl apply --filename - <<END
+apiVersion: discovery.k8s.io/v1
+kind: EndpointSlice
+metadata: { name: dead, labels: { kubernetes.io/service-name: chisme } }
+addressType: IPv4
+ports: [{ name: gossip, protocol: UDP, port: 4747 }]
+endpoints: [$(seq --format '{ addresses: [10.244.9.%g] }' --separator ', ' "$1")]
+END
+}
