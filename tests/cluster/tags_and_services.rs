@@ -62,7 +62,7 @@ fn service_is_registered_drained_and_removed() {
     let rows = chisme_json(pair.dir(1), &["services", "--json"]);
     let service = json!({
         "name": "billing", "version": "2.3", "port": 8080, "status": "running", "weight": 3,
-        "metadata": { "proto": "grpc" },
+        "metadata": { "proto": "grpc" }, "id": "billing", "tags": [],
     });
     assert_eq!((&rows[0]["service"], &rows[0]["local"]), (&service, &json!(false)));
     assert_eq!(pair.seen()["services"], json!([service]));

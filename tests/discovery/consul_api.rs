@@ -30,13 +30,13 @@ fn consul_client_finds_services() {
     let agents = agents(&loopback, 2);
     let api = api(&loopback);
     let offer = json!({
-        "port": 80, "version": "2.3", "metadata": { "primary": "", "traefik.enable": "true" }
+        "port": 80, "version": "2.3", "tags": ["primary"], "metadata": { "traefik.enable": "true" }
     });
     put(&agents[1], "/v1/services/web", &offer);
     put(&agents[1], "/v1/tags", &json!({ "zone": "eu-1" }));
     until("both agents and the service are found", || {
         let services = api.get("/v1/catalog/services").json();
-        services == json!({ "agent": [], "web": ["primary", "traefik.enable=true", "version=2.3"] })
+        services == json!({ "agent": [], "web": ["primary", "traefik.enable=true"] })
             && rows(&api.get("/v1/health/service/agent?passing")) == 2
             && rows(&api.get("/v1/catalog/service/web?node-meta=zone:eu-1")) == 1
     });
@@ -101,5 +101,7 @@ fn consul_client_waits_for_changes() {
     agents[0].run(&["services", "drain", "web"]).expect_success();
     let changed = changed.join().expect("no panic");
     assert_eq!(rows(&changed), 0, "{changed:?}");
-    assert_ne!(index(&changed), index(&first));
+    let [before, after] =
+        [&first, &changed].map(|answer| index(answer).parse::<u64>().expect("a number"));
+    assert!(after > before, "the index must grow");
 }

@@ -1,12 +1,14 @@
 //! Agents with services, and a web server, for the tests of this folder.
 
+use std::net::Ipv4Addr;
 use std::path::Path;
+use std::process::Command;
 
 use serde_json::{Value, json};
 
 use crate::harness::cli::chisme_json;
 use crate::harness::http::Api;
-use crate::harness::{Agent, Loopback, Spec};
+use crate::harness::{Agent, Loopback, Run, Spec};
 
 /// An agent in a runtime directory that outlives it.
 pub(crate) struct AgentFixture {
@@ -69,4 +71,33 @@ pub(crate) fn agents(loopback: &Loopback, count: u8) -> Vec<Agent> {
 pub(crate) fn put(agent: &Agent, path: &str, body: &Value) {
     let answer = Api::of(agent.dir()).send("PUT", path, "", &body.to_string());
     assert_eq!(answer.status, 200, "{answer:?}");
+}
+
+/// Returns the response code of a DNS query at port 8600 of `server`, and the data of its answers, sorted.
+#[track_caller]
+pub(crate) fn resolve(server: Ipv4Addr, name: &str, kind: &str) -> (String, Vec<String>) {
+    let mut command = Command::new("dig");
+    command.args([&format!("@{server}"), "-p", "8600", "+noall", "+comments", "+answer"]);
+    let output = Run::of(command.args([&format!("{name}.chisme.internal"), kind])).expect_success();
+    let code = output.split("status: ").nth(1).and_then(|rest| rest.split(',').next());
+    let mut answers = Vec::new();
+    for line in output.lines().filter(|line| !line.is_empty() && !line.starts_with(';')) {
+        answers.push(line.split_whitespace().skip(4).collect::<Vec<_>>().join(" "));
+    }
+    answers.sort();
+    (code.expect("a response").to_owned(), answers)
+}
+
+/// Returns the id of each instance in a response of `/v1/health/service`, and whether all its checks pass.
+#[track_caller]
+pub(crate) fn health(api: &Api, path: &str) -> Vec<(String, bool)> {
+    let rows = api.get(&format!("/v1/health/service/{path}")).json();
+    let mut instances = Vec::new();
+    for row in rows.as_array().into_iter().flatten() {
+        let checks = row["Checks"].as_array().expect("a list");
+        let passes = checks.iter().all(|check| check["Status"] == "passing");
+        instances.push((row["Service"]["ID"].as_str().expect("an id").to_owned(), passes));
+    }
+    instances.sort();
+    instances
 }

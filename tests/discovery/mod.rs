@@ -1,9 +1,13 @@
 //! How programs register services, and how existing software discovers them.
 
 mod consul_api;
+mod consul_registration;
 mod dns_server;
 mod fixtures;
+mod instances;
+mod outages;
 mod prometheus;
+mod published_address;
 mod registration;
 mod run_command;
 mod service_persistence;

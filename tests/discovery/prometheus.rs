@@ -31,7 +31,7 @@ fn targets(program: &Api) -> BTreeMap<String, Value> {
     targets
 }
 
-/// Runs a program with the recipe of the guide that contains `way`. It has to find five agents, and to drop one that crashes.
+/// Runs a program with the recipe of the guide that contains `way`. It has to find five agents, and to notice that one crashes.
 /// In its arguments, DIR stands for a directory and ADDR for its address. Returns the labels of the second agent.
 #[track_caller]
 fn follow_agents(program: &Path, way: &str, arguments: &[&str]) -> Value {
@@ -68,6 +68,9 @@ fn follow_agents(program: &Path, way: &str, arguments: &[&str]) -> Value {
     let labels = expect(5).remove(&format!("{}:4780", loopback.ip(2)));
     agents[4].crash();
     expect(4);
+    let crashed = format!("{}:4780", loopback.ip(5));
+    let all = program.get("/api/v1/targets?state=active").body;
+    assert!(all.contains(&crashed), "the target is gone, so `up == 0` cannot fire: {all}");
     labels.expect("it is scraped")
 }
 

@@ -281,8 +281,10 @@ class Reader:
         return dict(self.many(lambda: (self.text(), self.text())))
 
     def service(self):
-        """Name, version, port, status, weight, metadata."""
-        return self.text(), self.text(), self.number(16), self.byte(), self.number(16), self.tags()
+        """Name, version, port, status, weight, metadata. Id, address and tags are skipped."""
+        service = self.text(), self.text(), self.number(16), self.byte(), self.number(16), self.tags()
+        self.text(), self.text(), self.many(self.text)
+        return service
 
 
 # How the body of each kind is read. A body of another kind is skipped.

@@ -9,6 +9,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
 
+use crate::agent::catalog::{Catalog, Retention};
 use crate::agent::event_log::EventLog;
 use crate::agent::message_log::MessageLog;
 use crate::agent::metrics::Metrics;
@@ -17,6 +18,7 @@ use crate::agent::state::AgentState;
 use crate::agent::store::Store;
 pub use crate::dns::fuzzing::NameServer;
 use crate::http::access::Access;
+use crate::http::consul::checks::ConsulChecks;
 use crate::http::router::{self, router};
 use crate::http::server::{MAX_CONNECTIONS, serve_connection};
 use crate::listener::clients::Clients;
@@ -61,7 +63,7 @@ impl Agent {
         let runtime = runtime.expect("a runtime");
         let clients = Clients::new("fuzz", MAX_CONNECTIONS).expect("a thread");
         let state = runtime.block_on(start_node());
-        let (control, http) = routers(&state);
+        let (control, http) = runtime.block_on(routers(&state));
         Self { runtime, clients, state, control, http }
     }
 
@@ -72,7 +74,7 @@ impl Agent {
         if self.state.cluster.readiness().is_err_and(|why| why == chisme::NotReady::Stopped) {
             // An earlier request has made the node leave.
             self.state = self.runtime.block_on(start_node());
-            (self.control, self.http) = routers(&self.state);
+            (self.control, self.http) = self.runtime.block_on(routers(&self.state));
         }
         let router = match socket {
             Socket::Control => self.control.clone(),
@@ -101,6 +103,8 @@ async fn start_node() -> Arc<AgentState> {
         .await
         .expect("valid settings");
     Arc::new(AgentState {
+        dns_ttl: Duration::ZERO,
+        catalog: Catalog::follow(&cluster, Retention::default()),
         metrics: Metrics::default(),
         services: Registry::new(cluster.clone(), Store::default()),
         event_log: EventLog::new(&cluster),
@@ -114,9 +118,11 @@ async fn start_node() -> Arc<AgentState> {
     })
 }
 
-fn routers(state: &Arc<AgentState>) -> (axum::Router, axum::Router) {
+async fn routers(state: &Arc<AgentState>) -> (axum::Router, axum::Router) {
     let network = Access::Network { may_write: true, is_local: true };
-    (router(Arc::clone(state), Access::Owner), router(Arc::clone(state), network))
+    let checks = ConsulChecks::new(state.cluster.clone(), Arc::clone(&state.services));
+    let owner = router(Arc::clone(state), Arc::clone(&checks), Access::Owner);
+    (owner, router(Arc::clone(state), checks, network))
 }
 
 async fn exchange(mut stream: DuplexStream, request: &[u8], limit: Duration) -> Option<u16> {

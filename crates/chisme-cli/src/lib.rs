@@ -18,19 +18,21 @@ mod config; // flags, configuration file, settings, cookie, node name
 
 // Layer 4: what is built on a running node.
 mod agent; // shared state, service registry, health checks, event log, reload
+
+// Layer 5: answers from its catalog.
 mod dns; // the DNS server
 
-// Layer 5: the two ends of the HTTP API.
+// Layer 6: the two ends of the HTTP API.
 mod client; // the connection to an agent, and the client commands
 mod http; // server, router, handlers, the Consul and Prometheus endpoints
 
-// Layer 6: what puts the parts together.
+// Layer 7: what puts the parts together.
 mod daemon; // `chisme agent`: start-up, control socket, shutdown
 mod demo; // `chisme demo`
 #[doc(hidden)]
 pub mod fuzzing; // an agent in this process, for the fuzz targets
 
-// Layer 7: the entry point.
+// Layer 8: the entry point.
 mod dispatch; // from a command line to its function
 
 pub use self::dispatch::main;

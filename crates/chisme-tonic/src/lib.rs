@@ -29,7 +29,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 
 use chisme::select::{self, Candidate};
-use chisme::{Cluster, Instance, Member, ServiceWatch, Session};
+use chisme::{Cluster, Instance, Member, ServiceWatch};
 use hyper::body::{Bytes, Frame, SizeHint};
 use tonic::body::Body;
 use tonic::transport::{Channel, Endpoint, Error};
@@ -156,7 +156,7 @@ impl Targets {
         self.found = found.into_iter().filter_map(|instance| self.target(instance)).collect();
     }
 
-    /// Returns the target for an instance, with the connection that exists. None if its member has no address.
+    /// Returns the target for an instance, with the connection that exists. None if it has no IP address.
     fn target(&mut self, instance: Instance) -> Option<Target> {
         let session = instance.member.session;
         let addr = instance.addr()?;
@@ -182,16 +182,16 @@ impl Targets {
 
 impl ServiceChannel {
     /// Chooses an instance, but none of those that have `refused` the request.
-    fn choose(&self, refused: &[Session]) -> Option<(Session, Result<Connection, Status>)> {
+    fn choose(&self, refused: &[Instance]) -> Option<(Instance, Result<Connection, Status>)> {
         let mut targets = self.targets.lock().unwrap_or_else(PoisonError::into_inner);
         let mut left = Vec::new();
         for target in targets.now() {
-            if !refused.contains(&target.instance.member.session) {
+            if !refused.contains(&target.instance) {
                 left.push(target);
             }
         }
         let chosen = select::weighted(&left)?;
-        Some((chosen.instance.member.session, chosen.connection.clone()))
+        Some((chosen.instance.clone(), chosen.connection.clone()))
     }
 }
 
@@ -275,7 +275,7 @@ impl Service<http::Request<Body>> for ServiceChannel {
             let mut refused = Vec::new();
             let mut failed =
                 Status::unavailable(format!("no instance of {} is running", this.service));
-            while let Some((session, connection)) = this.choose(&refused) {
+            while let Some((instance, connection)) = this.choose(&refused) {
                 let connection = connection?;
                 let mut channel = connection.channel.clone();
                 let body = Body::new(SharedBody(Arc::clone(&body)));
@@ -293,7 +293,7 @@ impl Service<http::Request<Body>> for ServiceChannel {
                     }
                     Err(error) => return Err(status(error)),
                 }
-                refused.push(session);
+                refused.push(instance);
             }
             Err(failed)
         })

@@ -1,6 +1,6 @@
 //! One instance of a service.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use chisme_proto::Service;
 
@@ -27,7 +27,7 @@ impl PartialEq for Instance {
         if a.state != b.state || a.is_busy != b.is_busy || a.reachability != b.reachability {
             return false;
         }
-        if a.endpoints != b.endpoints || a.record.tags != b.record.tags {
+        if a.endpoints != b.endpoints || a.host_ip != b.host_ip || a.record.tags != b.record.tags {
             return false;
         }
         self.service == other.service
@@ -37,14 +37,31 @@ impl PartialEq for Instance {
 impl Eq for Instance {}
 
 impl Instance {
-    /// Returns the addresses of the service: those at which its member answers, IPv4 first, with the port of the service. Empty
-    /// if the service has no port.
+    /// Returns the IP addresses of the service, IPv4 first: its own, or those at which its member answers. Empty if its address
+    /// is a [host name](Self::host_name).
+    pub fn ips(&self) -> Vec<IpAddr> {
+        self.member.ips_of(&self.service)
+    }
+
+    /// Returns the address of the service, if that is a host name. Callers resolve it themselves.
+    pub fn host_name(&self) -> Option<&str> {
+        let address = self.service.address.as_str();
+        if address.is_empty() || address.parse::<IpAddr>().is_ok() { None } else { Some(address) }
+    }
+
+    /// Returns [`ips`](Self::ips) with the port of the service. Empty if the service has no port.
     pub fn addrs(&self) -> impl Iterator<Item = SocketAddr> + use<> {
         let port = self.service.port;
-        self.member
-            .service_ips()
-            .filter(move |_| port != 0)
-            .map(move |ip| SocketAddr::new(ip, port))
+        let ips = if port == 0 { Vec::new() } else { self.ips() };
+        ips.into_iter().map(move |ip| SocketAddr::new(ip, port))
+    }
+
+    /// Returns `HOST:PORT` for a URL, with the host name or the first IP address. None if the service has no port.
+    pub fn authority(&self) -> Option<String> {
+        match self.host_name() {
+            Some(host) if self.service.port != 0 => Some(format!("{host}:{}", self.service.port)),
+            _ => self.addr().map(|addr| addr.to_string()),
+        }
     }
 
     /// Returns the first of [`addrs`](Self::addrs).

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use chisme_proto::{
-    DownCause, Endpoints, MemberState, MemberView, NodeName, Reachability, Record, Session,
+    DownCause, Endpoints, MemberState, MemberView, NodeName, Reachability, Record, Service, Session,
 };
 
 use crate::NodeContext;
@@ -108,7 +108,7 @@ impl Member {
 
     /// Returns whether calls to it may fail: it is suspected, or not known to be [reachable](Self::reachability).
     pub fn is_in_doubt(&self) -> bool {
-        self.state == MemberState::Suspect || self.reachability != Reachability::Reachable
+        self.state != MemberState::Alive || self.reachability != Reachability::Reachable
     }
 
     /// Returns the addresses at which this host reaches its services, IPv4 first.
@@ -118,6 +118,21 @@ impl Member {
             None => self.endpoints,
         };
         endpoints.iter().map(|addr| addr.ip())
+    }
+
+    /// Returns the IP addresses of one of its services. See [`Instance::ips`](crate::Instance::ips).
+    #[doc(hidden)]
+    pub fn ips_of(&self, service: &Service) -> Vec<IpAddr> {
+        let mut ips: Vec<IpAddr> = self.service_ips().collect();
+        if service.address.is_empty() {
+            return ips;
+        }
+        let Ok(own) = service.address.parse::<IpAddr>() else { return Vec::new() };
+        if !own.is_unspecified() {
+            return vec![own];
+        }
+        ips.retain(|ip| ip.is_ipv4() == own.is_ipv4());
+        ips
     }
 
     /// Returns which addresses it has: `ipv4`, `ipv6`, `dual` or `none`.

@@ -4,8 +4,8 @@
 //! increase hit rates*, 1998). All nodes that see the same candidates choose the same owner, in whatever order the
 //! candidates are. If a candidate is added or removed, only its own keys move.
 //!
-//! The score of a candidate for a key is a hash of the bytes of its node name, a zero byte and the key: FNV-1a (64
-//! bits), then the finalizer of SplitMix64. The highest score wins. This will never change, because nodes of different
+//! The score of a candidate for a key is a hash of the bytes of its node name, a space and its id if it has one, a zero byte and
+//! the key: FNV-1a (64 bits), then the finalizer of SplitMix64. The highest score wins. This will never change, because nodes of different
 //! versions must agree.
 
 use std::cmp::Reverse;
@@ -22,6 +22,11 @@ pub trait Candidate {
 
     /// How much it takes, compared with others. Zero means nothing.
     fn weight(&self) -> u16;
+
+    /// What tells it from other candidates on its member. Default: nothing.
+    fn id(&self) -> &str {
+        ""
+    }
 }
 
 /// All members have the weight 1.
@@ -44,6 +49,10 @@ impl Candidate for Instance {
     fn weight(&self) -> u16 {
         self.service.weight
     }
+
+    fn id(&self) -> &str {
+        if self.service.id == self.service.name { "" } else { &self.service.id }
+    }
 }
 
 /// So the results of the functions below are candidates again.
@@ -55,12 +64,16 @@ impl<C: Candidate> Candidate for &C {
     fn weight(&self) -> u16 {
         (*self).weight()
     }
+
+    fn id(&self) -> &str {
+        (*self).id()
+    }
 }
 
 /// Returns the candidate whose process started first. All nodes that see the same candidates agree on it, so it can lead
 /// a service: see `Cluster::majority_of`.
 pub fn oldest<C: Candidate>(candidates: &[C]) -> Option<&C> {
-    candidates.iter().min_by_key(|one| (one.member().session, one.member().name.clone()))
+    candidates.iter().min_by_key(|&one| (one.member().session, &one.member().name, one.id()))
 }
 
 /// Returns one candidate at random, in proportion to the weights. Members [in doubt](Member::is_in_doubt) are chosen
@@ -154,8 +167,10 @@ fn rank<C: Candidate>(candidate: &C, key: &[u8]) -> (u64, NodeName) {
     const OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
     const PRIME: u64 = 0x0000_0100_0000_01b3;
     let name = &candidate.member().name;
+    let id = candidate.id();
+    let id = (!id.is_empty()).then_some(b' ').into_iter().chain(id.bytes());
     let mut hash = OFFSET;
-    for byte in name.as_str().bytes().chain([0]).chain(key.iter().copied()) {
+    for byte in name.as_str().bytes().chain(id).chain([0]).chain(key.iter().copied()) {
         hash = (hash ^ u64::from(byte)).wrapping_mul(PRIME);
     }
     (mix(hash), name.clone())

@@ -49,6 +49,14 @@ impl Snapshot {
         }
     }
 
+    /// Moves members that are down among the [`members`](Self::members), with these records. For the catalog of the agent.
+    #[doc(hidden)]
+    pub fn keep_listed(&mut self, down: Vec<Member>) {
+        self.members.extend(down);
+        self.members.sort_by(|a, b| a.name.cmp(&b.name));
+        self.departed.retain(|member| find(&self.members, &member.name).is_err());
+    }
+
     /// Removes another member, of which nothing is known any more.
     #[doc(hidden)]
     pub fn remove(&mut self, name: &NodeName) {
@@ -111,9 +119,10 @@ impl Snapshot {
     pub fn instances(&self, service: &str) -> Vec<Instance> {
         let mut instances = Vec::new();
         for member in std::iter::once(self.local()).chain(self.others()) {
-            let Some(service) = member.record.services.get(service) else { continue };
-            if service.status == ServiceStatus::Running {
-                instances.push(Instance { member: member.clone(), service: service.clone() });
+            for offered in member.record.services.values() {
+                if offered.name == service && offered.status == ServiceStatus::Running {
+                    instances.push(Instance { member: member.clone(), service: offered.clone() });
+                }
             }
         }
         instances.sort_by_key(Instance::is_in_doubt);
@@ -125,9 +134,9 @@ impl Snapshot {
     pub fn services(&self) -> BTreeMap<String, Vec<Instance>> {
         let mut services: BTreeMap<String, Vec<Instance>> = BTreeMap::new();
         for member in std::iter::once(self.local()).chain(self.others()) {
-            for (name, service) in &member.record.services {
+            for service in member.record.services.values() {
                 let instance = Instance { member: member.clone(), service: service.clone() };
-                services.entry(name.clone()).or_default().push(instance);
+                services.entry(service.name.clone()).or_default().push(instance);
             }
         }
         services

@@ -30,10 +30,10 @@ async fn instances_become_endpoints() {
         tokio::time::timeout(SOON, next).await.expect("in time").expect("it runs")
     };
     let billing = b.register(Service::new("billing", 80)).await.expect("it is free");
-    let Ok(Change::Insert(name, addr)) = next().await else { panic!("nothing was removed") };
+    let Ok(Change::Insert((name, _id), addr)) = next().await else { panic!("nothing was removed") };
     assert_eq!((name.as_str(), addr.map(|addr| addr.port())), ("b@h", Some(80)));
     billing.drain().await.expect("it is registered");
-    assert!(matches!(next().await, Ok(Change::Remove(name)) if name.as_str() == "b@h"));
+    assert!(matches!(next().await, Ok(Change::Remove((name, _id))) if name.as_str() == "b@h"));
 }
 
 #[tokio::test]

@@ -18,6 +18,8 @@ metadata:
   name: chisme
 spec:
   replicas: 3
+  # One new pod at a time: two with a wrong cookie would join each other, and become ready.
+  strategy: { rollingUpdate: { maxSurge: 1, maxUnavailable: 0 } }
   selector:
     matchLabels: { app: chisme }
   template:

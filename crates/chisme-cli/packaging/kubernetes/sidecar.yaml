@@ -30,6 +30,8 @@ metadata:
   name: billing
 spec:
   replicas: 3
+  # One new pod at a time: two with a wrong cookie would join each other, and become ready.
+  strategy: { rollingUpdate: { maxSurge: 1, maxUnavailable: 0 } }
   selector:
     matchLabels: { app: billing }
   template:
@@ -78,7 +80,7 @@ spec:
           image: registry.example.com/billing
           ports: [{ name: billing, protocol: TCP, containerPort: 9002 }]
           readinessProbe: { httpGet: { path: /healthz, port: billing } }
-          lifecycle: { preStop: { sleep: { seconds: 2 } } } # Kubernetes 1.30 or later
+          lifecycle: { preStop: { sleep: { seconds: 5 } } } # Kubernetes 1.30 or later
           securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
       volumes:
         - { name: run, emptyDir: { medium: Memory } }

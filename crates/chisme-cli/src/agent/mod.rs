@@ -3,15 +3,18 @@
 //! | subject | modules |
 //! |---|---|
 //! | all that the parts share, and the status report | `state` |
-//! | services with a lease or a health check | `registry`, `supervised_service`, `checks`, `timeout` |
+//! | services with a lease or a health check | `registry`, `supervised_service`, `holds`, `checks`, `timeout` |
 //! | tags and services across a restart or SIGHUP | `store`, `reload`, `record_diff` |
+//! | the services of the cluster, for DNS and the API | `catalog` |
 //! | cookie files that change | `cookie_change` |
 //! | what clients follow | `event_log`, `member_diff`, `message_log` |
 //! | what operators read | `notices`, `metrics` |
 
-mod checks;
+pub(crate) mod catalog;
+pub(crate) mod checks;
 pub(crate) mod cookie_change;
 pub(crate) mod event_log;
+pub(crate) mod holds;
 mod member_diff;
 pub(crate) mod message_log;
 pub(crate) mod metrics;
@@ -22,4 +25,4 @@ pub(crate) mod reload;
 pub(crate) mod state;
 pub(crate) mod store;
 mod supervised_service;
-mod timeout;
+pub(crate) mod timeout;

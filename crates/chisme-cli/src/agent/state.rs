@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Instant, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use chisme::keys::KeyId;
 use chisme::{Cluster, MemberState, Stopped};
 use parking_lot::Mutex;
 
+use super::catalog::Catalog;
 use super::event_log::EventLog;
 use super::message_log::MessageLog;
 use super::metrics::Metrics;
@@ -26,6 +27,10 @@ pub(crate) struct AgentState {
     pub(crate) cluster_name: String,
     /// When it started.
     pub(crate) started: Instant,
+    /// Its `--dns-ttl`.
+    pub(crate) dns_ttl: Duration,
+    /// The services of the cluster, as DNS and the API answer with them.
+    pub(crate) catalog: Arc<Catalog>,
     /// The metrics of the process.
     pub(crate) metrics: Metrics,
     /// The services that other programs register.
@@ -134,6 +139,7 @@ impl AgentState {
             session: snapshot.local().session.to_string(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             uptime_s: self.started.elapsed().as_secs(),
+            dns_ttl_s: self.dns_ttl.as_secs(),
             bound: self.cluster.local_addrs().to_vec(),
             advertised: snapshot.local().endpoints.iter().collect(),
             keys: status.keys.iter().map(|key| KeyRow::of(key, &origins.of_key(&key.id))).collect(),

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::ErrorKind;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use chisme::{Record, ServiceStatus};
 use chisme_proto::RecordEdit;
@@ -148,6 +148,10 @@ impl Store {
             (&file, &settings.checked) != (&self.content.file, &self.content.checked);
         self.content.file = file;
         self.content.checked.clone_from(&settings.checked);
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
     }
 
     /// The runtime directory is at another place.

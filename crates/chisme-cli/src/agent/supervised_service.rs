@@ -1,6 +1,7 @@
 //! The state of one service with a lease or a health check: its owners, their leases, and the status to publish.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use chisme::{Service, ServiceStatus};
@@ -27,6 +28,8 @@ pub(super) struct SupervisedService {
     pub(super) has_worked: bool,
     /// Why the checks have taken the service out.
     pub(super) failure: Option<String>,
+    /// The address to publish, if the check has found the service only there.
+    pub(super) listens_at: Option<IpAddr>,
     /// Whether the check has succeeded since this offer was made.
     pub(super) this_offer_has_worked: bool,
     /// The programs that keep it registered, and when the lease of each expires.
@@ -48,6 +51,7 @@ impl SupervisedService {
             offer,
             has_worked: false,
             failure: None,
+            listens_at: None,
             this_offer_has_worked: false,
             owners: BTreeMap::new(),
             offered_by: owner.to_owned(),
@@ -72,6 +76,7 @@ impl SupervisedService {
         self.has_worked = replaced.has_worked;
         if self.offer.check.is_some() {
             self.failure.clone_from(&replaced.failure);
+            self.listens_at = replaced.listens_at.filter(|_| self.offer.address.is_empty());
         }
     }
 
@@ -148,6 +153,9 @@ impl SupervisedService {
     /// Returns the service as the other members see it, without the reason for a failure.
     pub(super) fn published(&self) -> Service {
         let mut service = self.wanted.clone();
+        if let Some(ip) = self.listens_at {
+            service.address = ip.to_string();
+        }
         // Only if the owner wants the service to run, the check decides its status.
         if self.offer.check.is_none() || service.status != ServiceStatus::Running {
             return service;

@@ -20,6 +20,8 @@ const MAX_GRPC_SERVICE_BYTES: usize = 127;
 pub(crate) enum Check {
     /// A GET request has an answer with a status from 200 to 399.
     Http(Uri),
+    /// A TCP connection opens at the address and the port that the service publishes.
+    Port,
     /// A TCP connection to `HOST:PORT` opens.
     Tcp(String),
     /// The health protocol of gRPC says SERVING.
@@ -38,19 +40,26 @@ pub(crate) enum Check {
 #[serde(deny_unknown_fields)]
 #[cfg_attr(test, derive(utoipa::ToSchema), schema(as = Check))]
 pub(crate) struct CheckPlan {
-    /// `http://HOST:PORT/PATH`, `tcp://HOST:PORT`, `grpc://HOST:PORT[/SERVICE]`, or `exec:COMMAND`. The API accepts `exec:`
-    /// on the Unix socket only.
+    /// `http(s)://HOST:PORT/PATH`, `tcp://HOST:PORT`, `grpc://HOST:PORT[/SERVICE]`, `port` or `exec:COMMAND`. The API accepts
+    /// `exec:` on the Unix socket only.
     #[cfg_attr(test, schema(value_type = String))]
     pub(crate) target: Check,
     /// The longest time from a successful check to the end of the next one. So a failure is noticed within it, even if
-    /// the service hangs.
+    /// the service hangs. A `timeout` of more than half the interval prolongs that.
     #[serde(default = "two_seconds", with = "crate::api::duration")]
     #[cfg_attr(test, schema(value_type = String, default = "2s"))]
     pub(crate) interval: Duration,
-    /// A check that takes longer has failed. At most half the interval is used.
-    #[serde(default = "one_second", with = "crate::api::duration")]
-    #[cfg_attr(test, schema(value_type = String, default = "1s"))]
-    pub(crate) timeout: Duration,
+    /// A check that takes longer has failed. Default: 1s, or half of a shorter interval.
+    #[serde(
+        default,
+        with = "crate::api::duration::optional",
+        skip_serializing_if = "Option::is_none"
+    )]
+    #[cfg_attr(test, schema(value_type = Option<String>, nullable = false))]
+    pub(crate) timeout: Option<Duration>,
+    /// Whether an https check accepts any certificate.
+    #[serde(default)]
+    pub(crate) tls_skip_verify: bool,
     /// How many checks in a row must succeed until the service runs.
     #[serde(default = "one_check")]
     #[cfg_attr(test, schema(value_type = u16, minimum = 1, default = 1))]
@@ -65,10 +74,6 @@ const fn two_seconds() -> Duration {
     Duration::from_secs(2)
 }
 
-const fn one_second() -> Duration {
-    Duration::from_secs(1)
-}
-
 const fn one_check() -> NonZeroU16 {
     NonZeroU16::MIN
 }
@@ -78,7 +83,8 @@ impl From<Check> for CheckPlan {
         Self {
             target,
             interval: two_seconds(),
-            timeout: one_second(),
+            timeout: None,
+            tls_skip_verify: false,
             rise: one_check(),
             fall: one_check(),
         }
@@ -89,7 +95,7 @@ impl From<Check> for CheckPlan {
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum ParseCheckError {
     #[error(
-        "{0:?} is not a check: expected http://HOST:PORT/PATH, tcp://HOST:PORT, grpc://HOST:PORT[/SERVICE] or exec:COMMAND"
+        "{0:?} is not a check: expected http://HOST:PORT/PATH, https://HOST:PORT/PATH, tcp://HOST:PORT, grpc://HOST:PORT[/SERVICE], port or exec:COMMAND"
     )]
     Unknown(String),
     #[error(
@@ -107,6 +113,9 @@ impl FromStr for Check {
         if text.len() > MAX_CHECK_BYTES {
             return Err(ParseCheckError::TooLong(text.len()));
         }
+        if text == "port" {
+            return Ok(Self::Port);
+        }
         let unknown = ParseCheckError::Unknown(text.to_owned());
         let Some((kind, rest)) = text.split_once(':') else { return Err(unknown) };
         if kind == "exec" && !rest.trim().is_empty() {
@@ -115,7 +124,7 @@ impl FromStr for Check {
         // `http:` alone would be the name of a host.
         let Some(rest) = rest.strip_prefix("//") else { return Err(unknown) };
         match kind {
-            "http" => match text.parse::<Uri>() {
+            "http" | "https" => match text.parse::<Uri>() {
                 Ok(uri) if uri.host().is_some() => Ok(Self::Http(uri)),
                 _ => Err(unknown),
             },
@@ -147,6 +156,7 @@ impl fmt::Display for Check {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Http(uri) => write!(f, "{uri}"),
+            Self::Port => f.write_str("port"),
             Self::Tcp(server) => write!(f, "tcp://{server}"),
             Self::Grpc { server, service } if service.is_empty() => write!(f, "grpc://{server}"),
             Self::Grpc { server, service } => write!(f, "grpc://{server}/{service}"),
@@ -177,6 +187,8 @@ mod tests {
     fn checks_survive_text() {
         for text in [
             "http://127.0.0.1:9002/healthz",
+            "https://localhost/",
+            "port",
             "tcp://[::1]:80",
             "grpc://localhost:9002",
             "grpc://localhost:9002/billing.v1.Billing",
@@ -185,7 +197,7 @@ mod tests {
             assert_eq!(text.parse::<Check>().expect(text).to_string(), text);
         }
         for text in
-            ["", "https://a/", "http:", "tcp://a", "tcp://a:0", "tcp:a:1", "grpc://:1", "exec: "]
+            ["", "ftp://a/", "http:", "tcp://a", "tcp://a:0", "tcp:a:1", "grpc://:1", "exec: "]
         {
             assert!(text.parse::<Check>().is_err(), "{text}");
         }

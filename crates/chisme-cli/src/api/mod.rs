@@ -4,13 +4,14 @@
 
 pub(crate) mod as_text;
 pub(crate) mod cookie_text;
-mod duration;
+pub(crate) mod duration;
 pub(crate) mod events;
 pub(crate) mod health_check;
 pub(crate) mod keys;
 pub(crate) mod members;
 pub(crate) mod messages;
 pub(crate) mod problem;
+pub(crate) mod service_tags;
 pub(crate) mod services;
 pub(crate) mod status;
 pub(crate) mod time;

@@ -14,6 +14,20 @@ use super::health_check::CheckPlan;
 #[serde(deny_unknown_fields)]
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct Offer {
+    /// Its name. Default: the one in the path.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schema(nullable = false))]
+    pub(crate) name: Option<String>,
+    /// Tells it from other instances on this node, and names it in later requests. Default: the name in the path.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schema(nullable = false))]
+    pub(crate) id: Option<String>,
+    /// An IP address or a host name. Default: the addresses of the node.
+    #[serde(default)]
+    pub(crate) address: String,
+    /// Tags that select it in DNS and in the Consul API.
+    #[serde(default)]
+    pub(crate) tags: Vec<String>,
     /// Its port.
     #[cfg_attr(test, schema(maximum = 65535))]
     pub(crate) port: u16,
@@ -58,6 +72,10 @@ impl Offer {
     /// Returns the offer of a service that has neither a lease nor a check.
     pub(crate) fn of(service: &Service) -> Self {
         Self {
+            name: Some(service.name.clone()),
+            id: Some(service.id.clone()),
+            address: service.address.clone(),
+            tags: service.tags.clone(),
             port: service.port,
             version: service.version.clone(),
             status: service.status,
@@ -68,12 +86,15 @@ impl Offer {
         }
     }
 
-    /// Returns the service that it describes.
+    /// Returns the service that it describes. `name` stands for a name or an id that the offer lacks.
     pub(crate) fn service(&self, name: &str) -> Service {
-        let mut service = Service::new(name, self.port)
+        let mut service = Service::new(self.name.as_deref().unwrap_or(name), self.port)
+            .id(self.id.as_deref().unwrap_or(name))
+            .address(&self.address)
             .version(&self.version)
             .status(self.status)
             .weight(self.weight);
+        service.tags.clone_from(&self.tags);
         service.metadata.clone_from(&self.metadata);
         service
     }

@@ -37,6 +37,8 @@ pub(crate) struct StatusReport {
     pub(crate) version: String,
     /// Seconds since its start.
     pub(crate) uptime_s: u64,
+    /// Its `--dns-ttl`, in seconds.
+    pub(crate) dns_ttl_s: u64,
     /// The addresses that it is bound to.
     #[cfg_attr(test, schema(value_type = Vec<String>))]
     pub(crate) bound: Vec<SocketAddr>,

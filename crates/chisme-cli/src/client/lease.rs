@@ -1,11 +1,11 @@
 //! A service that stays registered as long as a command runs.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use chisme::{Record, ServiceStatus};
+use chisme::{Record, Service, ServiceStatus};
 use chisme_terminal::{UsageError, complain};
 use tokio::time::{sleep, timeout};
 
@@ -21,9 +21,9 @@ const RENEW_INTERVAL: Duration = Duration::from_secs(3);
 /// How long the agent may take to answer when the service ends.
 const DEREGISTER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Checks an offer before the agent is asked.
-pub(super) fn validate(name: &str, offer: &Offer) -> Result<(), UsageError> {
-    let record = Record::default().with_service(offer.service(name));
+/// Checks a service before the agent is asked.
+pub(super) fn validate(service: &Service) -> Result<(), UsageError> {
+    let record = Record::default().with_service(service.clone());
     record.check().map_err(|problem| UsageError::new(problem.to_string()))
 }
 
@@ -36,12 +36,13 @@ pub(super) struct Registration<'a> {
     owner: String,
     /// The agent that answered last, and its name. Further agents may start on this host.
     agent: RefCell<Option<(Client, String)>>,
+    dns_ttl: Cell<Duration>,
 }
 
 impl<'a> Registration<'a> {
     pub(super) fn new(name: &'a str, offer: &'a Offer, target: &'a Target) -> Self {
         let owner = format!("{:016x}", rand::random::<u64>());
-        Self { name, offer, target, owner, agent: RefCell::default() }
+        Self { name, offer, target, owner, agent: RefCell::default(), dns_ttl: Cell::default() }
     }
 
     /// Registers the service, and renews its lease for ever. If there is no agent, the service is registered as soon as
@@ -78,9 +79,15 @@ impl<'a> Registration<'a> {
         let mut target = self.target.clone();
         target.node = known.map(|(_, name)| name).or(target.node);
         let agent = find_agent(&target)?;
-        let name = agent.status().await?.name;
-        self.agent.replace(Some((agent.clone(), name)));
+        let status = agent.status().await?;
+        self.dns_ttl.set(Duration::from_secs(status.dns_ttl_s));
+        self.agent.replace(Some((agent.clone(), status.name)));
         changed(agent.register(self.name, self.offer, &self.owner).await)
+    }
+
+    /// Returns how long clients may keep the DNS answers of the agent.
+    pub(super) fn dns_ttl(&self) -> Duration {
+        self.dns_ttl.get()
     }
 
     /// Returns the agent that answered last.

@@ -63,7 +63,7 @@ pub(super) fn age(age: Duration) -> String {
 
 /// Returns the table with one line per instance.
 pub(super) fn service_table(instances: &[Instance], has_colours: bool) -> String {
-    let titles = ["SERVICE", "NODE", "ADDRESS", "STATUS", "VERSION", "WEIGHT", "METADATA"];
+    let titles = ["SERVICE", "NODE", "ADDRESS", "STATUS", "VERSION", "WEIGHT", "TAGS", "METADATA"];
     let mut table = Table::new(has_colours, &titles);
     for instance in instances {
         let Instance { member, service } = instance;
@@ -74,21 +74,31 @@ pub(super) fn service_table(instances: &[Instance], has_colours: bool) -> String
             node += " (suspected, busy)";
         } else if member.state == MemberState::Suspect {
             node += " (suspected)";
+        } else if member.state == MemberState::Down {
+            node += " (last known)";
         } else if member.is_in_doubt() {
             node += &format!(" ({})", member.reachability);
         }
-        let addrs: Vec<String> = instance.addrs().map(|addr| addr.to_string()).collect();
+        let mut addrs: Vec<String> = instance.addrs().map(|addr| addr.to_string()).collect();
+        if addrs.is_empty() {
+            addrs.extend(instance.authority());
+        }
+        let mut name = service.name.clone();
+        if service.id != service.name {
+            name += &format!(" ({})", service.id);
+        }
         let mut metadata = Vec::new();
         for (key, value) in &service.metadata {
             metadata.push(format!("{key}={value}"));
         }
         table.add_row([
-            service.name.clone().into(),
+            name.into(),
             node.into(),
             or_dash(addrs.join(" ")).into(),
             colours::state(service.status.as_str()),
             or_dash(service.version.clone()).into(),
             service.weight.to_string().into(),
+            or_dash(service.tags.join(",")).into(),
             or_dash(metadata.join(" ")).into(),
         ]);
     }

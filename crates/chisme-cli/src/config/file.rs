@@ -49,6 +49,11 @@ struct Tables {
 #[serde(deny_unknown_fields)]
 pub(crate) struct ServiceTable {
     pub(crate) name: String,
+    pub(crate) id: Option<String>,
+    #[serde(default)]
+    pub(crate) address: String,
+    #[serde(default)]
+    pub(crate) tags: Vec<String>,
     pub(crate) port: u16,
     #[serde(default)]
     pub(crate) version: String,

@@ -19,6 +19,7 @@ use super::peer_marker::PeerMarker;
 use super::shutdown::{Ended, exit_code, until_stopped};
 use super::siblings::Siblings;
 use super::{address_changes, dir_watcher};
+use crate::agent::catalog::{Catalog, Retention};
 use crate::agent::cookie_change::FileVersions;
 use crate::agent::event_log::EventLog;
 use crate::agent::message_log::MessageLog;
@@ -33,6 +34,7 @@ use crate::config::flags::EventFormat;
 use crate::config::host_address::HostAddress;
 use crate::config::settings::Settings;
 use crate::http::access::Access;
+use crate::http::consul::checks::ConsulChecks;
 use crate::http::router::router;
 use crate::http::server::{Http, Server, bind_http};
 use crate::listener::descriptors;
@@ -112,6 +114,7 @@ async fn run_node(
     let record = saved.record(&settings.record);
     let peer_marker = PeerMarker::read(claim.peer_marker_path());
     let cluster = start(&settings, &record, &cookies, &peer_marker, siblings_receiver).await?;
+    let restarted = peer_marker.exists.then(tokio::time::Instant::now);
     tokio::spawn(peer_marker.follow(cluster.clone()));
     let events = cluster.events();
     let services = Registry::new(cluster.clone(), store);
@@ -134,7 +137,15 @@ async fn run_node(
     };
     claim.publish(node.clone())?;
     let origins = Origins::of(&settings, &cookies, &cluster, &BTreeMap::new()).await;
+    let retention = Retention {
+        stale_timeout: settings.args.stale_timeout,
+        down_retention: settings.args.down_retention,
+        restarted,
+    };
+    let consul_checks = ConsulChecks::restore(cluster.clone(), Arc::clone(&services)).await;
     let state = Arc::new(AgentState {
+        dns_ttl: settings.args.dns_ttl,
+        catalog: Catalog::follow(&cluster, retention),
         metrics,
         services: Arc::clone(&services),
         event_log: EventLog::new(&cluster),
@@ -157,7 +168,10 @@ async fn run_node(
     // The servers
     let (stop, stopping) = watch::channel(false);
     let mut servers = JoinSet::new();
-    let owner_api = Server::new("control", router(Arc::clone(&state), Access::Owner))?;
+    let owner_api = Server::new(
+        "control",
+        router(Arc::clone(&state), Arc::clone(&consul_checks), Access::Owner),
+    )?;
     let cookie_file = Arc::clone(&cookies.file);
     let control = ControlSocket { runtime_dir, changes, node, claim, services, cookie_file };
     let control_listener = UnixListener::from_std(control_listener)?;
@@ -167,11 +181,11 @@ async fn run_node(
         tracing::info!("the HTTP API is at http://{addr}");
         let may_write = settings.args.http_write;
         let access = Access::Network { may_write, is_local: addr.ip().is_loopback() };
-        let api = Server::new("http", router(Arc::clone(&state), access))?;
+        let api = Server::new("http", router(Arc::clone(&state), consul_checks, access))?;
         servers.spawn_on(api.serve(listener, stopping), &runtime);
     }
     if let Some(dns) = dns {
-        dns.start(state.cluster.clone())?;
+        dns.start(Arc::clone(&state.catalog))?;
     }
     let systemd = tokio::spawn(systemd::notify(state.cluster.clone()));
 

@@ -1,12 +1,14 @@
 //! Finds services and members by their names in DNS.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use chisme::{Member, Service, ServiceStatus, Snapshot};
 
 use super::names;
+use crate::api::service_tags::has_tag;
 
 /// How long a service is known after its last instance is gone, and how many such services are. Some clients do not query again for
 /// a name that does not exist.
@@ -38,6 +40,18 @@ pub(super) struct Instance<'a> {
     pub(super) priority: u16,
     /// The place among instances of the same priority: the smallest comes first.
     sort_key: f64,
+}
+
+impl Instance<'_> {
+    pub(super) fn ips(&self) -> Vec<IpAddr> {
+        self.member.ips_of(self.service)
+    }
+
+    /// Returns the address of the service without a final dot, if that is a host name.
+    pub(super) fn host_name(&self) -> Option<&str> {
+        let address = self.service.address.trim_end_matches('.');
+        if address.is_empty() || address.parse::<IpAddr>().is_ok() { None } else { Some(address) }
+    }
 }
 
 impl Directory {
@@ -95,10 +109,8 @@ impl Directory {
     fn select(&self, offered: &Offered, tag: Option<&str>) -> Option<Vec<Instance<'_>>> {
         let mut is_known = offered.members.is_empty();
         let mut instances = Vec::new();
-        for &place in &offered.members {
-            let member = &self.snapshot.members()[place];
-            let Some(service) = member.record.services.get(&offered.name) else { continue };
-            if tag.is_some_and(|tag| !has_tag(member, service, tag)) {
+        for (member, service) in self.all_instances(offered) {
+            if tag.is_some_and(|tag| !has_tag(service, tag)) {
                 continue;
             }
             is_known = true;
@@ -119,6 +131,16 @@ impl Directory {
         is_known.then_some(instances)
     }
 
+    fn all_instances(&self, offered: &Offered) -> Vec<(&Member, &Service)> {
+        let mut all = Vec::new();
+        for &place in &offered.members {
+            let member = &self.snapshot.members()[place];
+            let services = member.record.services.values();
+            all.extend(services.filter(|one| one.name == offered.name).map(|one| (member, one)));
+        }
+        all
+    }
+
     fn priority(&self, member: &Member) -> u16 {
         let home = self.snapshot.local().zone();
         if member.is_in_doubt() {
@@ -137,38 +159,14 @@ fn draw(weight: u16) -> f64 {
     -rand::random::<f64>().ln() / f64::from(weight)
 }
 
-/// Returns whether a tag of Consul would select this instance: by its version, its metadata, or the tags of its member.
-fn has_tag(member: &Member, service: &Service, tag: &str) -> bool {
-    if is_version(&service.version, tag) {
-        return true;
-    }
-    let mut values = service.metadata.values().chain(member.record.tags.values());
-    values.any(|value| value.eq_ignore_ascii_case(tag))
-}
-
-/// Returns whether a tag means this version: `v2` and `2` mean 2 and 2.3.
-fn is_version(version: &str, tag: &str) -> bool {
-    let version = without_v(version);
-    let tag = without_v(tag);
-    if tag.is_empty() {
-        return false;
-    }
-    let Some((start, rest)) = version.split_at_checked(tag.len()) else { return false };
-    start.eq_ignore_ascii_case(tag) && (rest.is_empty() || rest.starts_with('.'))
-}
-
-fn without_v(version: &str) -> &str {
-    match version.strip_prefix(['v', 'V']) {
-        Some(number) if number.starts_with(|digit: char| digit.is_ascii_digit()) => number,
-        _ => version,
-    }
-}
-
 fn services(snapshot: &Snapshot) -> Tree<Offered> {
     let mut places: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
     for (place, member) in snapshot.members().iter().enumerate() {
-        for name in member.record.services.keys() {
-            places.entry(name).or_default().push(place);
+        for service in member.record.services.values() {
+            let members = places.entry(&service.name).or_default();
+            if members.last() != Some(&place) {
+                members.push(place);
+            }
         }
     }
     let mut services = Tree::default();
@@ -184,12 +182,15 @@ fn services(snapshot: &Snapshot) -> Tree<Offered> {
 
 fn members(snapshot: &Snapshot) -> Tree<Option<usize>> {
     let mut members = Tree::default();
+    let mut short_names = Tree::default();
     let mut whole_names = Tree::default();
     for (place, member) in snapshot.members().iter().enumerate() {
-        members.add(&names::of(member.name.local()), place);
+        let tree = if member.state.is_up() { &mut short_names } else { &mut members };
+        tree.add(&names::of(member.name.local()), place);
         whole_names.add(&names::of_member(&member.name), place);
     }
-    // They replace short names that are equal.
+    // Short names of members that are up replace those of members that are down, and whole names replace both.
+    members.0.append(&mut short_names.0);
     members.0.append(&mut whole_names.0);
     members
 }

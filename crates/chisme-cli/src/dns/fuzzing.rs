@@ -9,6 +9,7 @@ use hickory_proto::op::{Message, MessageType};
 use super::query::Transport;
 use super::responder::Responder;
 use super::response;
+use crate::agent::catalog::Listing;
 use crate::config::dns_domain::Domain;
 
 /// A DNS server that knows a few members.
@@ -37,7 +38,9 @@ impl NameServer {
         members[1].state = MemberState::Suspect;
         let snapshot = Arc::new(Snapshot::new(members.remove(0), members));
         let domain = Domain::parse("x").expect("a domain");
-        Self(Responder::new(&domain, "c", Duration::ZERO, move || Arc::clone(&snapshot)))
+        Self(Responder::new(&domain, "c", Duration::ZERO, move || {
+            Some(Listing { snapshot: Arc::clone(&snapshot), is_complete: true })
+        }))
     }
 
     /// Answers a message, and checks the answers.

@@ -1,6 +1,7 @@
 //! The DNS names of the domain, the services and the members.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use chisme::NodeName;
 
@@ -12,6 +13,23 @@ const MAX_NAME_BYTES: usize = 140;
 /// Returns what a member is called before `node.DOMAIN`.
 pub(super) fn of_member(name: &NodeName) -> String {
     of(&name.as_str().replacen('@', ".", 1))
+}
+
+/// Returns what an address is called before `addr.DOMAIN`: its bytes in hexadecimal digits, as in Consul.
+pub(super) fn of_ip(ip: IpAddr) -> String {
+    match ip {
+        IpAddr::V4(ip) => format!("{:08x}", ip.to_bits()),
+        IpAddr::V6(ip) => format!("{:032x}", ip.to_bits()),
+    }
+}
+
+/// The reverse of [`of_ip`].
+pub(super) fn to_ip(name: &str) -> Option<IpAddr> {
+    match name.len() {
+        8 => u32::from_str_radix(name, 16).ok().map(|bits| IpAddr::V4(bits.into())),
+        32 => u128::from_str_radix(name, 16).ok().map(|bits| IpAddr::V6(bits.into())),
+        _ => None,
+    }
 }
 
 /// Returns a name that DNS can have: in lower case, with a hyphen for each character that the names of hosts do not have.

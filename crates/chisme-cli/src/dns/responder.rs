@@ -1,4 +1,4 @@
-//! Answers a DNS message from the current snapshot of the node.
+//! Answers a DNS message from the catalog of the agent.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,14 +9,15 @@ use parking_lot::Mutex;
 use super::directory::Directory;
 use super::query::{self, Transport};
 use super::response;
-use super::zone::Zone;
+use super::zone::{Answer, Zone};
+use crate::agent::catalog::Listing;
 use crate::config::dns_domain::Domain;
 
 /// Answers queries.
 pub(super) struct Responder {
     zone: Zone,
-    /// Returns what the agent knows now.
-    view: Box<dyn Fn() -> Arc<Snapshot> + Send + Sync>,
+    /// Returns what the agent knows now. None while it is joining.
+    view: Box<dyn Fn() -> Option<Listing> + Send + Sync>,
     /// The directory of the last query. It is built again if the view has changed since.
     directory: Mutex<Option<Arc<Directory>>>,
 }
@@ -27,7 +28,7 @@ impl Responder {
         domain: &Domain,
         cluster: &str,
         ttl: Duration,
-        view: impl Fn() -> Arc<Snapshot> + Send + Sync + 'static,
+        view: impl Fn() -> Option<Listing> + Send + Sync + 'static,
     ) -> Self {
         let zone = Zone::new(domain, cluster, ttl);
         Self { zone, view: Box::new(view), directory: Mutex::default() }
@@ -40,12 +41,17 @@ impl Responder {
             Err(refusal) => return refusal,
         };
         let limit = query.limit(transport);
-        let answer = self.zone.answer(&self.directory(), &query, limit);
+        let listing = (self.view)();
+        let is_complete = listing.as_ref().is_some_and(|listing| listing.is_complete);
+        let directory = listing.map(|listing| self.directory(listing.snapshot));
+        let mut answer = self.zone.answer(directory.as_deref(), &query, limit);
+        if !is_complete && answer.zone_at.is_some() && answer.records.is_empty() {
+            answer = Answer::unknown();
+        }
         Some(response::write(&query, &answer, &self.zone, transport))
     }
 
-    fn directory(&self) -> Arc<Directory> {
-        let snapshot = (self.view)();
+    fn directory(&self, snapshot: Arc<Snapshot>) -> Arc<Directory> {
         let mut last = self.directory.lock();
         if let Some(directory) = &*last
             && directory.is_of(&snapshot)

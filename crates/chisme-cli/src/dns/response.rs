@@ -5,7 +5,7 @@
 use std::net::IpAddr;
 
 use hickory_proto::op::{Edns, Metadata, emit_message_parts};
-use hickory_proto::rr::rdata::{SOA, SRV};
+use hickory_proto::rr::rdata::{CNAME, SOA, SRV};
 use hickory_proto::rr::{self, Name, RData};
 use hickory_proto::serialize::binary::BinEncoder;
 
@@ -119,9 +119,11 @@ fn entry(record: &Record, query: &Query, zone: &Zone) -> Entry {
     let answer = match record {
         Record::Address(ip) => address(owner, *ip, zone),
         Record::Soa => soa(owner, query, zone),
+        Record::Alias(host) => {
+            rr::Record::from_rdata(owner, zone.ttl, RData::CNAME(CNAME(target_name(host))))
+        }
         Record::Srv(target) => {
-            let name = Name::from_labels(target.name.split('.').map(str::as_bytes))
-                .expect("`names` has limited its length");
+            let name = target_name(&target.name);
             for &ip in &target.addrs {
                 additionals.push(address(name.clone(), ip, zone));
             }
@@ -130,6 +132,11 @@ fn entry(record: &Record, query: &Query, zone: &Zone) -> Entry {
         }
     };
     Entry { answer, additionals }
+}
+
+fn target_name(name: &str) -> Name {
+    let labels = name.split('.').map(str::as_bytes);
+    Name::from_labels(labels).expect("`names` and the check of a record have limited its length")
 }
 
 fn address(owner: Name, ip: IpAddr, zone: &Zone) -> rr::Record {

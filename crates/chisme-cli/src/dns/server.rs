@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use chisme::Cluster;
 use chisme_proto::ClusterName;
 use metrics::{Counter, counter, describe_counter};
 use quinn_udp::{RecvMeta, Transmit, UdpSocketState};
@@ -19,6 +18,7 @@ use super::query::Transport;
 use super::rate_limit::RateLimit;
 use super::responder::Responder;
 use super::response;
+use crate::agent::catalog::Catalog;
 use crate::config::dns_domain::Domain;
 use crate::config::host_address::bind_error;
 use crate::config::settings::Settings;
@@ -81,10 +81,10 @@ impl Server {
     }
 
     /// Answers from what the node knows, until the process ends.
-    pub(crate) fn start(self, node: Cluster) -> io::Result<()> {
+    pub(crate) fn start(self, catalog: Arc<Catalog>) -> io::Result<()> {
         let domain = &self.domain;
         tracing::info!("DNS answers for {domain} are at {}", self.sockets.local_addr()?);
-        let view = move || node.snapshot();
+        let view = move || catalog.listing().ok();
         let responder = Responder::new(domain, self.cluster.as_str(), self.ttl, view);
         let _runtime = self.runtime.enter();
         self.sockets.serve(move |message, transport| responder.answer(message, transport))

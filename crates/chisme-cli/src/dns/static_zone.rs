@@ -96,6 +96,7 @@ impl Entry {
             Record::Address(IpAddr::V4(_)) => RecordType::A,
             Record::Address(IpAddr::V6(_)) => RecordType::AAAA,
             Record::Srv(_) => RecordType::SRV,
+            Record::Alias(_) => RecordType::CNAME,
             Record::Soa => RecordType::SOA,
         }
     }

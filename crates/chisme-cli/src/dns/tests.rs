@@ -13,6 +13,7 @@ use super::fuzzing::NameServer;
 use super::query::Transport;
 use super::responder::Responder;
 use super::server::{MAX_CONNECTIONS, Sockets};
+use crate::agent::catalog::Listing;
 use crate::config::dns_domain::Domain;
 
 const BILLING: &str = "billing.service.chisme.internal.";
@@ -32,7 +33,9 @@ fn responder(ttl: u64, members: Vec<Member>) -> Responder {
     let mut members = members.into_iter();
     let snapshot = Arc::new(Snapshot::new(members.next().expect("this node"), members));
     let ttl = Duration::from_secs(ttl);
-    Responder::new(&Domain::default(), "dc1", ttl, move || Arc::clone(&snapshot))
+    Responder::new(&Domain::default(), "dc1", ttl, move || {
+        Some(Listing { snapshot: Arc::clone(&snapshot), is_complete: true })
+    })
 }
 
 fn cluster() -> Vec<Member> {
@@ -46,7 +49,7 @@ fn cluster() -> Vec<Member> {
     let mut suspect = member("n4@two", [10, 0, 0, 4], "eu-1", vec![billing("v2")]);
     suspect.state = MemberState::Suspect;
     suspect.endpoints.set("[fd00::4]:4747".parse().expect("an address"));
-    let primary = billing("1.9").metadata("role", "primary");
+    let primary = billing("1.9").tag("primary");
     vec![
         member("n1@one", [10, 0, 0, 1], "eu-1", vec![billing("2.3")]),
         member("n2@two", [10, 0, 0, 2], "eu-1", vec![billing("2.4.1")]),
@@ -271,7 +274,9 @@ fn truncated_srv_response_has_the_address_of_each_target() {
 fn negative_response_for_a_name_of_many_labels_stays_within_512_bytes() {
     let domain = Domain::parse(&format!("{0}.{0}", "d".repeat(49))).expect("a domain");
     let snapshot = Arc::new(Snapshot::new(crowd(1).remove(0), []));
-    let responder = Responder::new(&domain, "dc1", Duration::ZERO, move || Arc::clone(&snapshot));
+    let responder = Responder::new(&domain, "dc1", Duration::ZERO, move || {
+        Some(Listing { snapshot: Arc::clone(&snapshot), is_complete: true })
+    });
     // hickory remembers only the first 64 labels for compression.
     let queried = format!("{}service.{domain}.", "a.".repeat(70));
     let answer = resolve(&responder, &queried, RecordType::A, Transport::Udp, None);

@@ -31,6 +31,8 @@ struct Branch {
 enum Content {
     Services,
     Members,
+    /// Names that spell an IP address, as targets of SRV records.
+    Addresses,
 }
 
 /// An answer, before it is written.
@@ -42,11 +44,20 @@ pub(super) struct Answer {
     pub(super) zone_at: Option<usize>,
 }
 
+impl Answer {
+    /// Returns SERVFAIL, after which clients keep their last answer or ask another server.
+    pub(super) const fn unknown() -> Self {
+        Self { code: ResponseCode::ServFail, records: Vec::new(), zone_at: None }
+    }
+}
+
 /// A record.
 #[derive(Clone, Debug)]
 pub(super) enum Record {
     /// A or AAAA.
     Address(IpAddr),
+    /// CNAME.
+    Alias(String),
     /// SRV, with the addresses of its target.
     Srv(Target),
     /// SOA.
@@ -74,12 +85,20 @@ impl Zone {
             let members = format!("node.{place}{domain}");
             branches.push(Branch { domain: services, has: Content::Services });
             branches.push(Branch { domain: members, has: Content::Members });
+            branches
+                .push(Branch { domain: format!("addr.{place}{domain}"), has: Content::Addresses });
         }
         Self { domain, ttl: u32::try_from(ttl.as_secs()).unwrap_or(u32::MAX), branches }
     }
 
-    /// Answers a query. The answer may have a few more records than fit into `limit` bytes.
-    pub(super) fn answer(&self, directory: &Directory, query: &Query, limit: usize) -> Answer {
+    /// Answers a query. The answer may have a few more records than fit into `limit` bytes. Without a directory, the agent does
+    /// not know the names of its domain.
+    pub(super) fn answer(
+        &self,
+        directory: Option<&Directory>,
+        query: &Query,
+        limit: usize,
+    ) -> Answer {
         let name = query.name.as_str();
         if let Some(code) = query.refusal() {
             return Answer { code, records: Vec::new(), zone_at: None };
@@ -87,6 +106,7 @@ impl Zone {
         if before(name, &self.domain).is_none() {
             return Answer { code: ResponseCode::Refused, records: Vec::new(), zone_at: None };
         }
+        let Some(directory) = directory else { return Answer::unknown() };
         // If a resolver forwards only `service.consul`, it rejects an SOA record of `consul`.
         let mut zone = &self.domain;
         let mut records = None;
@@ -127,6 +147,7 @@ impl Zone {
                 let addrs = members.iter().flat_map(|member| member.service_ips());
                 Some(addresses(addrs, kind, most))
             }
+            Content::Addresses => Some(addresses([names::to_ip(name)?].into_iter(), kind, most)),
             Content::Services if kind == RecordType::SRV => {
                 let instances = directory.instances(name)?;
                 let targets = instances.iter().filter_map(|instance| self.target(instance));
@@ -134,8 +155,14 @@ impl Zone {
             }
             Content::Services => {
                 let instances = directory.instances(name)?;
-                let addrs = instances.iter().flat_map(|one| one.member.service_ips());
-                Some(addresses(addrs, kind, most))
+                let has_ip = instances.iter().any(|one| one.host_name().is_none());
+                // A name with a CNAME record has no other records (RFC 1034, section 3.6.2).
+                if let Some(host) = instances.first().and_then(Instance::host_name)
+                    && !has_ip
+                {
+                    return Some(vec![Record::Alias(host.to_owned())]);
+                }
+                Some(addresses(instances.iter().flat_map(Instance::ips), kind, most))
             }
         }
     }
@@ -143,11 +170,18 @@ impl Zone {
     /// Returns where to reach an instance. None if it has no port or no address.
     fn target(&self, instance: &Instance<'_>) -> Option<Target> {
         let Instance { member, service, priority, .. } = instance;
-        let addrs: Vec<IpAddr> = member.service_ips().collect();
-        if service.port == 0 || addrs.is_empty() {
+        if service.port == 0 {
             return None;
         }
-        let name = format!("{}.node.{}", names::of_member(&member.name), self.domain);
+        let addrs = instance.ips();
+        let name = match instance.host_name() {
+            Some(host) => host.to_owned(),
+            None if addrs.is_empty() => return None,
+            None if member.service_ips().eq(addrs.iter().copied()) => {
+                format!("{}.node.{}", names::of_member(&member.name), self.domain)
+            }
+            None => format!("{}.addr.{}", names::of_ip(addrs[0]), self.domain),
+        };
         let weight = service.weight;
         let port = service.port;
         Some(Target { priority: *priority, weight, port, name, addrs })

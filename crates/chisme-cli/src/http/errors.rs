@@ -6,6 +6,8 @@ use axum::response::{IntoResponse, Response};
 use chisme::{ChangeError, RecordError, Stopped};
 use serde::Serialize;
 
+use crate::agent::catalog::Unavailable;
+use crate::agent::registry::ServiceError;
 use crate::api::problem::Problem;
 use crate::process::panics::Panicked;
 
@@ -29,10 +31,24 @@ pub(super) fn changed(result: Result<(), ChangeError>) -> Response {
     }
 }
 
+pub(super) fn service_changed(result: Result<(), ServiceError>) -> Response {
+    match result {
+        Ok(()) => changed(Ok(())),
+        Err(ServiceError::Change(error)) => changed(Err(error)),
+        Err(error) => problem(StatusCode::CONFLICT, error.to_string()),
+    }
+}
+
 pub(super) fn or_stopped<T: Serialize>(answer: Result<T, Stopped>) -> Response {
     match answer {
         Ok(answer) => Json(answer).into_response(),
         Err(stopped) => problem(StatusCode::SERVICE_UNAVAILABLE, stopped.to_string()),
+    }
+}
+
+impl IntoResponse for Unavailable {
+    fn into_response(self) -> Response {
+        problem(StatusCode::SERVICE_UNAVAILABLE, self.to_string())
     }
 }
 

@@ -67,7 +67,7 @@ impl InstanceKey {
         let members = snapshot.members();
         let member = members.binary_search_by(|one| one.name.cmp(&instance.member.name)).ok()?;
         let mut services = members[member].record.services.keys();
-        let service = services.position(|name| *name == instance.service.name)?;
+        let service = services.position(|name| *name == instance.service.id)?;
         Some(Self::new(member, service))
     }
 

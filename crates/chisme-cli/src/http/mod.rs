@@ -5,7 +5,7 @@
 //! `openapi` generates `openapi.json`, the description for users.
 
 pub(crate) mod access;
-mod consul;
+pub(crate) mod consul;
 mod errors;
 mod handler_state;
 mod handlers;

@@ -1,16 +1,18 @@
 //! Prometheus' HTTP service discovery, `http_sd_configs`.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 
 use axum::extract::{Path, State};
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use chisme::Instance;
 use serde::Serialize;
 
 use super::handler_state::HandlerState;
 use super::json_list::list;
+#[cfg(test)]
+use super::openapi::responses::Unavailable;
 use super::service_entries::{entries, keys};
+use crate::agent::catalog::Listing;
 
 /// The start of all labels. Prometheus drops labels that start with `__` after relabeling, so a tag that changes does not start
 /// new time series unless the user has asked for it.
@@ -22,16 +24,16 @@ const LABEL_PREFIX: &str = "__meta_chisme_";
 struct TargetGroup {
     /// The address of the service.
     #[cfg_attr(test, schema(value_type = Vec<String>))]
-    targets: [SocketAddr; 1],
-    /// `__meta_chisme_` and `service`, `node`, `status` or `version`, `tag_KEY` for each tag of the member, and
+    targets: [String; 1],
+    /// `__meta_chisme_` and `service`, `id`, `node`, `status`, `version` or `tags`, `tag_KEY` for each tag of the member, and
     /// `metadata_KEY` for the metadata of the service.
     labels: BTreeMap<String, String>,
 }
 
-/// The instances of all services on members that are up, in any status, for `http_sd_configs` of Prometheus.
+/// The instances of all services, in any status, also of members that are down, for `http_sd_configs` of Prometheus.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/prometheus",
-    responses((status = 200, description = "The targets", body = Vec<TargetGroup>)),
+    responses((status = 200, description = "The targets", body = Vec<TargetGroup>), Unavailable),
 ))]
 pub(super) async fn targets(State(shared): State<HandlerState>) -> Response {
     answer(&shared, None)
@@ -41,7 +43,7 @@ pub(super) async fn targets(State(shared): State<HandlerState>) -> Response {
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/prometheus/{name}",
     params(("name" = String, Path, description = "The name of the service. It may contain slashes.")),
-    responses((status = 200, description = "The targets", body = Vec<TargetGroup>)),
+    responses((status = 200, description = "The targets", body = Vec<TargetGroup>), Unavailable),
 ))]
 pub(super) async fn targets_of_service(
     State(shared): State<HandlerState>,
@@ -52,7 +54,10 @@ pub(super) async fn targets_of_service(
 
 /// Lists instances in any status, because the metrics of a service that fails are the most interesting ones.
 fn answer(shared: &HandlerState, name: Option<&str>) -> Response {
-    let snapshot = shared.agent.cluster.snapshot();
+    let snapshot = match shared.agent.catalog.listing().and_then(Listing::complete) {
+        Ok(snapshot) => snapshot,
+        Err(unavailable) => return unavailable.into_response(),
+    };
     let keys = keys(&entries(&snapshot, name));
     list(&shared.agent.cluster, snapshot, keys, |snapshot, key| {
         TargetGroup::new(key.instance(snapshot)?)
@@ -62,10 +67,13 @@ fn answer(shared: &HandlerState, name: Option<&str>) -> Response {
 impl TargetGroup {
     /// Returns None if the service has no port.
     fn new(instance: Instance) -> Option<Self> {
-        let addr = instance.addr()?;
+        let addr = instance.authority()?;
         let Instance { member, service } = instance;
         let mut labels = BTreeMap::from([
             (format!("{LABEL_PREFIX}service"), service.name),
+            (format!("{LABEL_PREFIX}id"), service.id),
+            // With a comma at both ends, as in Consul, so that a regular expression finds `,primary,`.
+            (format!("{LABEL_PREFIX}tags"), format!(",{},", service.tags.join(","))),
             (format!("{LABEL_PREFIX}node"), member.name.to_string()),
             (format!("{LABEL_PREFIX}status"), service.status.to_string()),
             (format!("{LABEL_PREFIX}version"), service.version),
@@ -99,12 +107,14 @@ mod tests {
         member.endpoints = Endpoints::one(([10, 0, 0, 7], 4747).into());
         let tags = BTreeMap::from([("rack.no-é".to_owned(), "b7".to_owned())]);
         member.record = Record::default().with_tags(tags).into();
-        let service = Service::new("web", 80).version("2.3").metadata("proto", "grpc");
+        let service = Service::new("web", 80).tag("a").version("2.3").metadata("proto", "grpc");
         let group = TargetGroup::new(Instance { member: member.clone(), service });
         let expected = json!({
             "targets": ["10.0.0.7:80"],
             "labels": {
                 "__meta_chisme_service": "web",
+                "__meta_chisme_id": "web",
+                "__meta_chisme_tags": ",a,",
                 "__meta_chisme_node": "n1@host",
                 "__meta_chisme_status": "running",
                 "__meta_chisme_version": "2.3",

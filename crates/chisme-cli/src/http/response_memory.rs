@@ -75,7 +75,8 @@ fn outdated_bytes(old: &Arc<Snapshot>, current: &Arc<Snapshot>) -> usize {
 fn record_bytes(record: &Record) -> usize {
     let mut bytes = map_bytes(&record.tags);
     for service in record.services.values() {
-        bytes += SERVICE_BYTES + service.name.len() + service.version.len();
+        bytes += SERVICE_BYTES + service.name.len() + service.id.len() + service.version.len();
+        bytes += service.tags.iter().map(|tag| ENTRY_BYTES + tag.len()).sum::<usize>();
         bytes += map_bytes(&service.metadata);
     }
     bytes

@@ -3,14 +3,15 @@
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::Request;
-use axum::http::{Method, StatusCode, header};
+use axum::extract::{Extension, Request};
+use axum::http::{Method, StatusCode, Uri, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get, post, put};
 
 use super::access::{Access, refusal};
-use super::consul::catalog;
+use super::consul::checks::ConsulChecks;
+use super::consul::{agent, catalog, health, unsupported};
 use super::errors::problem;
 use super::handler_state::HandlerState;
 use super::handlers::{events, keys, members, messages, services, status, tags};
@@ -23,13 +24,17 @@ use crate::agent::state::AgentState;
 pub(crate) const OPENAPI: &str = include_str!("openapi.json");
 
 /// Returns the service for a listener.
-pub(crate) fn router(agent: Arc<AgentState>, access: Access) -> Router {
+pub(crate) fn router(
+    agent: Arc<AgentState>,
+    consul_checks: Arc<ConsulChecks>,
+    access: Access,
+) -> Router {
     let mut router = Router::new();
-    for (path, methods) in routes() {
+    for (path, methods) in routes().into_iter().chain(consul_routes()) {
         router = router.route(path, methods);
     }
     router
-        .fallback(async || problem(StatusCode::NOT_FOUND, "no such path: see /openapi.json"))
+        .fallback(fallback)
         .layer(middleware::from_fn(schedule))
         .layer(middleware::from_fn(limit_request))
         .layer(middleware::from_fn(move |request: Request, next: Next| async move {
@@ -42,10 +47,11 @@ pub(crate) fn router(agent: Arc<AgentState>, access: Access) -> Router {
                 None => next.run(request).await,
             }
         }))
+        .layer(Extension(consul_checks))
         .with_state(HandlerState { agent, reporting: Arc::default(), access })
 }
 
-/// Returns all paths of the router, with parameters as `openapi.json` writes them.
+/// Returns the paths that `openapi.json` describes, with parameters as `openapi.json` writes them.
 pub(crate) fn paths() -> Vec<String> {
     routes().into_iter().map(|(path, _)| path.replace("{*", "{")).collect()
 }
@@ -79,12 +85,48 @@ fn routes() -> Vec<(&'static str, MethodRouter<HandlerState>)> {
         ("/v1/keys/{key}", put(keys::use_key).delete(keys::revoke_key)),
         ("/v1/prometheus", get(prometheus_sd::targets)),
         ("/v1/prometheus/{*name}", get(prometheus_sd::targets_of_service)),
-        ("/v1/agent/self", get(catalog::agent)),
+        ("/v1/agent/self", get(agent::itself)),
         ("/v1/catalog/services", get(catalog::service_names)),
         ("/v1/catalog/service/{*name}", get(catalog::service_instances)),
-        ("/v1/health/service/{*name}", get(catalog::service_health)),
-        ("/v1/health/state/any", get(catalog::checks)),
+        ("/v1/health/service/{*name}", get(health::service)),
+        ("/v1/health/state/any", get(health::any_state)),
     ]
+}
+
+/// The rest of the Consul API. Consul's documentation describes these paths.
+fn consul_routes() -> Vec<(&'static str, MethodRouter<HandlerState>)> {
+    vec![
+        ("/v1/agent/members", get(agent::members)),
+        ("/v1/agent/services", get(agent::services)),
+        ("/v1/agent/checks", get(agent::checks)),
+        ("/v1/agent/maintenance", put(agent::node_maintenance)),
+        ("/v1/agent/leave", put(members::leave)),
+        ("/v1/agent/service/{id}", get(agent::service)),
+        ("/v1/agent/service/register", put(agent::register_service)),
+        ("/v1/agent/service/deregister/{*id}", put(agent::deregister_service)),
+        ("/v1/agent/service/maintenance/{*id}", put(agent::service_maintenance)),
+        ("/v1/agent/check/register", put(agent::register_check)),
+        ("/v1/agent/check/deregister/{*id}", put(agent::deregister_check)),
+        ("/v1/agent/check/pass/{*id}", put(agent::pass_check)),
+        ("/v1/agent/check/warn/{*id}", put(agent::warn_check)),
+        ("/v1/agent/check/fail/{*id}", put(agent::fail_check)),
+        ("/v1/agent/check/update/{*id}", put(agent::update_check)),
+        ("/v1/catalog/datacenters", get(catalog::datacenters)),
+        ("/v1/catalog/nodes", get(catalog::nodes)),
+        ("/v1/catalog/node/{name}", get(catalog::node)),
+        ("/v1/health/checks/{*name}", get(health::checks)),
+        ("/v1/health/node/{name}", get(health::node)),
+        ("/v1/health/state/{state}", get(health::state)),
+        ("/v1/status/leader", get(agent::leader)),
+        ("/v1/status/peers", get(agent::peers)),
+    ]
+}
+
+async fn fallback(uri: Uri) -> Response {
+    match unsupported::explain(uri.path()) {
+        Some(why) => problem(StatusCode::NOT_IMPLEMENTED, why),
+        None => problem(StatusCode::NOT_FOUND, "no such path: see /openapi.json"),
+    }
 }
 
 /// This OpenAPI description.

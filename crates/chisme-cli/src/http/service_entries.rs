@@ -6,21 +6,21 @@ use chisme::{Member, Service, Snapshot};
 
 use super::json_list::InstanceKey;
 
-/// A service on a member that is up, in any status.
+/// A service in the catalog, in any status.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Entry<'a> {
     pub(super) member: &'a Member,
     pub(super) service: &'a Service,
-    key: InstanceKey,
+    pub(super) key: InstanceKey,
 }
 
 /// Returns the entries of one service, or of all, sorted by member. Those in doubt come last, because they may not answer.
-/// All agents that see the same members return the same list.
+/// The case of the name does not count, as in DNS. All agents that see the same members return the same list.
 pub(super) fn entries<'a>(snapshot: &'a Snapshot, name: Option<&str>) -> Vec<Entry<'a>> {
     let mut entries = Vec::new();
     for (member_index, member) in snapshot.members().iter().enumerate() {
         for (service_index, service) in member.record.services.values().enumerate() {
-            if name.is_none_or(|name| name == service.name) {
+            if name.is_none_or(|name| name.eq_ignore_ascii_case(&service.name)) {
                 let key = InstanceKey::new(member_index, service_index);
                 entries.push(Entry { member, service, key });
             }
@@ -44,7 +44,11 @@ impl Hash for Entry<'_> {
             ip.hash(state);
         }
         member.record.tags.hash(state);
+        member.state.is_up().hash(state);
         service.name.hash(state);
+        service.id.hash(state);
+        service.address.hash(state);
+        service.tags.hash(state);
         service.version.hash(state);
         service.port.hash(state);
         service.status.hash(state);

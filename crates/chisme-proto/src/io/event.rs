@@ -138,6 +138,8 @@ pub struct Connectivity {
     pub state: NodeState,
     /// Whether a node has refused this one, or it has lost its name, and none has let it in since.
     pub is_refused: bool,
+    /// Whether the node has once had the same members and records as a peer. That follows up to a few seconds after its join.
+    pub is_synced: bool,
     /// Why the node is joining. None in every other state.
     pub not_ready: Option<NotReady>,
 }

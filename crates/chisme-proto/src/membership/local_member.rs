@@ -28,6 +28,8 @@ pub(crate) struct LocalMember {
     /// What this node has published, as others may know it.
     pub(crate) progress: Progress,
     pub(crate) state: NodeState,
+    /// Whether the digest of a member has equalled that of this node since it joined.
+    pub(crate) is_synced: bool,
     pub(crate) clock: Clock,
     pub(crate) health: LocalHealth,
     /// The length of the longest datagrams that this node sends and requests, as `path::mtu` has found it.
@@ -49,6 +51,7 @@ impl LocalMember {
             started: now,
             progress: Progress::default(),
             state: NodeState::Joining,
+            is_synced: false,
             clock: Clock::new(session.unix_millis(), now),
             health: LocalHealth::new(settings, now),
             mtu: MAX_DATAGRAM,

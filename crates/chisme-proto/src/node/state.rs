@@ -15,6 +15,7 @@ impl Node {
             last_heard: is_member.then_some(self.local.health.last_heard()),
             state,
             is_refused: self.components.join.was_refused && !is_member,
+            is_synced: self.local.is_synced,
             not_ready: if state == NodeState::Joining { self.awaited() } else { None },
         }
     }
@@ -65,6 +66,7 @@ impl Node {
         for (id, status) in members {
             self.apply_update(id, status, Details::default(), Spread::No);
         }
+        self.local.is_synced = false;
         self.set_state(NodeState::Joining);
     }
 }

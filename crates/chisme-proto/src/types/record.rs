@@ -1,6 +1,7 @@
 //! A member's record: its tags and services, their limits, and edits. `metadata` spreads it.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::{Arc, LazyLock};
 
 use super::{UnknownName, numbered};
@@ -14,11 +15,15 @@ pub const MAX_KEY_BYTES: usize = 128;
 /// The longest value of a tag or of a service's metadata, in bytes.
 pub const MAX_VALUE_BYTES: usize = 4_096;
 
-/// The longest name of a service, in bytes.
+/// The longest name or id of a service, in bytes.
 pub const MAX_SERVICE_NAME_BYTES: usize = 128;
 
 /// The longest version text of a service, in bytes.
 pub const MAX_SERVICE_VERSION_BYTES: usize = 128;
+
+/// The longest host name of a service, and the longest of its labels (RFC 1035, section 2.3.4).
+const MAX_HOST_BYTES: usize = 253;
+const MAX_LABEL_BYTES: usize = 63;
 
 /// The record of a member: its tags, and the services that it offers.
 ///
@@ -28,7 +33,7 @@ pub const MAX_SERVICE_VERSION_BYTES: usize = 128;
 pub struct Record {
     /// Free text by key.
     pub tags: BTreeMap<String, String>,
-    /// The services by name.
+    /// The services by [id](Service::id).
     pub services: BTreeMap<String, Service>,
 }
 
@@ -36,11 +41,18 @@ pub struct Record {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Service {
-    /// Its name, one of a kind on its member: ASCII letters, digits, `_`, `-`, `.` and `/`.
+    /// The name by which clients find it: ASCII letters, digits, `_`, `-`, `.`, `/` and `#`.
     pub name: String,
+    /// Tells this instance from the other services of its member. By default it is the name.
+    pub id: String,
+    /// An IP address or a host name. If it is empty, the service is at the addresses of its member. `0.0.0.0` and `::` stand
+    /// for those of one family.
+    pub address: String,
+    /// Labels that select instances in DNS and in the Consul API, such as `primary`.
+    pub tags: Vec<String>,
     /// Free text, such as `2.3.1`; may be empty.
     pub version: String,
-    /// Where it listens, at the member's address; 0 if it has no port.
+    /// Where it listens; 0 if it has no port.
     pub port: u16,
     /// Whether it can be used.
     pub status: ServiceStatus,
@@ -55,12 +67,37 @@ impl Service {
     pub fn new(name: &str, port: u16) -> Self {
         Self {
             name: name.to_owned(),
+            id: name.to_owned(),
+            address: String::new(),
+            tags: Vec::new(),
             version: String::new(),
             port,
             status: ServiceStatus::Running,
             weight: 1,
             metadata: BTreeMap::new(),
         }
+    }
+
+    /// Sets the id, so that one member can offer several instances of a service. It has no whitespace, and at most
+    /// [`MAX_SERVICE_NAME_BYTES`].
+    #[must_use]
+    pub fn id(mut self, id: &str) -> Self {
+        id.clone_into(&mut self.id);
+        self
+    }
+
+    /// Sets an IP address or a host name, for a service that is not at the address of its member.
+    #[must_use]
+    pub fn address(mut self, address: &str) -> Self {
+        address.clone_into(&mut self.address);
+        self
+    }
+
+    /// Adds a tag of at most [`MAX_VALUE_BYTES`].
+    #[must_use]
+    pub fn tag(mut self, tag: &str) -> Self {
+        self.tags.push(tag.to_owned());
+        self
     }
 
     /// Sets the version, a free text of at most [`MAX_SERVICE_VERSION_BYTES`].
@@ -97,9 +134,16 @@ impl Service {
         }
         check_length("name of a service", &self.name, MAX_SERVICE_NAME_BYTES)?;
         for character in self.name.chars() {
-            if !character.is_ascii_alphanumeric() && !"_-./".contains(character) {
+            if !character.is_ascii_alphanumeric() && !"_-./#".contains(character) {
                 return Err(RecordError::ServiceName { name: self.name.clone(), character });
             }
+        }
+        check_text("service id", &self.id, MAX_SERVICE_NAME_BYTES, char::is_whitespace)?;
+        for tag in &self.tags {
+            check_text("service tag", tag, MAX_VALUE_BYTES, char::is_control)?;
+        }
+        if !self.address.is_empty() && !is_address(&self.address) {
+            return Err(RecordError::Address(self.address.chars().take(MAX_HOST_BYTES).collect()));
         }
         check_length("version of a service", &self.version, MAX_SERVICE_VERSION_BYTES)?;
         check_map("metadata key", &self.metadata)
@@ -169,7 +213,7 @@ pub enum RecordError {
     },
     /// A name that services do not have.
     #[error(
-        "{name:?} is no name of a service: {character:?} is not allowed (letters, digits, '_', '-', '.' and '/' are)"
+        "{name:?} is no name of a service: {character:?} is not allowed (letters, digits, '_', '-', '.', '/' and '#' are)"
     )]
     ServiceName {
         /// The rejected value.
@@ -177,11 +221,18 @@ pub enum RecordError {
         /// The first character that is not allowed.
         character: char,
     },
+    /// The address of a service is neither an IP address nor a host name.
+    #[error(
+        "{0:?} is no address of a service: expected an IP address or a host name, without a port"
+    )]
+    Address(String),
     /// There is no such status.
     #[error("the status of a service: {0}")]
     Status(#[from] UnknownName),
-    /// The name is in use on this node.
-    #[error("this node has registered a service {0:?} already: deregister it first, or change it")]
+    /// The id is in use on this node.
+    #[error(
+        "this node has registered a service {0:?} already: deregister it first, or give the new one another id"
+    )]
     AlreadyRegistered(String),
     /// There is no such service.
     #[error("this node has not registered a service {0:?}")]
@@ -202,16 +253,16 @@ pub enum RecordEdit {
     RemoveTags(Vec<String>),
     /// Adds a service that is not registered yet.
     Register(Service),
-    /// Adds a service, or replaces the one of its name.
+    /// Adds a service, or replaces the one with its id.
     Put(Service),
     /// Changes the status of a service.
     SetStatus {
-        /// The name of the service.
+        /// The id of the service.
         name: String,
         /// Its new status.
         status: ServiceStatus,
     },
-    /// Removes a service.
+    /// Removes the service with this id.
     Deregister(String),
     /// Makes all of these changes, one after another. If one of them fails, or the result breaks a limit, makes none.
     All(Vec<Self>),
@@ -236,10 +287,10 @@ impl Record {
         self
     }
 
-    /// Adds a service, or replaces the one of its name.
+    /// Adds a service, or replaces the one with its id.
     #[must_use]
     pub fn with_service(mut self, service: Service) -> Self {
-        self.services.insert(service.name.clone(), service);
+        self.services.insert(service.id.clone(), service);
         self
     }
 
@@ -247,7 +298,7 @@ impl Record {
     pub(crate) fn check_fields(&self) -> Result<(), RecordError> {
         check_map("tag", &self.tags)?;
         for (name, service) in &self.services {
-            if *name != service.name {
+            if *name != service.id {
                 return Err(RecordError::NotRegistered(name.clone()));
             }
             service.check()?;
@@ -262,11 +313,11 @@ impl Record {
             RecordEdit::SetTags(tags) => self.tags = tags,
             RecordEdit::MergeTags(tags) => self.tags.extend(tags),
             RecordEdit::RemoveTags(keys) => self.tags.retain(|key, _| !keys.contains(key)),
-            RecordEdit::Register(service) if self.services.contains_key(&service.name) => {
-                return Err(RecordError::AlreadyRegistered(service.name));
+            RecordEdit::Register(service) if self.services.contains_key(&service.id) => {
+                return Err(RecordError::AlreadyRegistered(service.id));
             }
             RecordEdit::Register(service) | RecordEdit::Put(service) => {
-                self.services.insert(service.name.clone(), service);
+                self.services.insert(service.id.clone(), service);
             }
             RecordEdit::SetStatus { name, status } => {
                 let service = self.services.get_mut(&name);
@@ -284,18 +335,44 @@ impl Record {
 
 fn check_map(what: &'static str, map: &BTreeMap<String, String>) -> Result<(), RecordError> {
     for (key, value) in map {
-        if key.is_empty() {
-            return Err(RecordError::Empty { what });
-        }
-        check_length(what, key, MAX_KEY_BYTES)?;
-        for character in key.chars() {
-            if character == '=' || character.is_whitespace() || character.is_control() {
-                return Err(RecordError::Character { what, text: key.clone(), character });
-            }
-        }
+        check_text(what, key, MAX_KEY_BYTES, |character| {
+            character == '=' || character.is_whitespace()
+        })?;
         check_length("value", value, MAX_VALUE_BYTES)?;
     }
     Ok(())
+}
+
+/// Checks a text that is not empty, and has no control characters.
+fn check_text(
+    what: &'static str,
+    text: &str,
+    limit: usize,
+    is_forbidden: fn(char) -> bool,
+) -> Result<(), RecordError> {
+    if text.is_empty() {
+        return Err(RecordError::Empty { what });
+    }
+    check_length(what, text, limit)?;
+    match text.chars().find(|character| character.is_control() || is_forbidden(*character)) {
+        Some(character) => Err(RecordError::Character { what, text: text.to_owned(), character }),
+        None => Ok(()),
+    }
+}
+
+fn is_address(text: &str) -> bool {
+    if text.parse::<IpAddr>().is_ok() {
+        return true;
+    }
+    let host = text.strip_suffix('.').unwrap_or(text);
+    // A mistyped IPv4 address is no host name.
+    let is_numeric = host.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
+    host.len() <= MAX_HOST_BYTES && !is_numeric && host.split('.').all(is_label)
+}
+
+fn is_label(label: &str) -> bool {
+    let is_plain = label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
+    is_plain && (1..=MAX_LABEL_BYTES).contains(&label.len())
 }
 
 fn check_length(what: &'static str, text: &str, limit: usize) -> Result<(), RecordError> {

@@ -74,7 +74,7 @@ pub(crate) fn record_from_bytes(bytes: &[u8]) -> Result<Record, Malformed> {
     let Content { tags, services } = decode_record(bytes)?;
     let mut record = Record::default().with_tags(tags);
     for service in services {
-        if record.services.contains_key(&service.name) {
+        if record.services.contains_key(&service.id) {
             return Err(Malformed);
         }
         record = record.with_service(service);

@@ -68,7 +68,7 @@ pub struct Member {
     #[serde(default)]
     #[cfg_attr(feature = "utoipa", schema(required))]
     pub tags: BTreeMap<String, String>,
-    /// Its services, sorted by name.
+    /// Its services, sorted by id.
     #[serde(default)]
     #[cfg_attr(feature = "utoipa", schema(required))]
     pub services: Vec<Service>,
@@ -80,6 +80,17 @@ pub struct Member {
 pub struct Service {
     /// Its name.
     pub name: String,
+    /// Tells it from the other services of its member. By default it is the name.
+    #[serde(default)]
+    #[cfg_attr(feature = "utoipa", schema(required))]
+    pub id: String,
+    /// Its own IP address or host name. Absent if it is at the addresses of its member.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub address: String,
+    /// Its own tags.
+    #[serde(default)]
+    #[cfg_attr(feature = "utoipa", schema(required))]
+    pub tags: Vec<String>,
     /// Its version. Free text, may be empty.
     #[serde(default)]
     #[cfg_attr(feature = "utoipa", schema(required))]
@@ -105,8 +116,8 @@ pub struct Service {
 pub struct Instance {
     /// The member, `name@host`.
     pub node: String,
-    /// The addresses of the service: those of the member, with the port of the service. Empty if it
-    /// has no port.
+    /// The addresses of the service: its own or those of the member, with its port. Empty if it has no port, or if
+    /// `service.address` is a host name.
     #[cfg_attr(feature = "utoipa", schema(value_type = Vec<String>))]
     pub addrs: Vec<SocketAddr>,
     /// Whether it is on the node that was asked.
@@ -227,6 +238,9 @@ impl From<&chisme_proto::Service> for Service {
     fn from(service: &chisme_proto::Service) -> Self {
         Self {
             name: service.name.clone(),
+            id: service.id.clone(),
+            address: service.address.clone(),
+            tags: service.tags.clone(),
             version: service.version.clone(),
             port: service.port,
             status: service.status.to_string(),
@@ -246,6 +260,11 @@ impl TryFrom<Service> for chisme_proto::Service {
             .status(json.status.parse()?)
             .weight(json.weight);
         service.metadata = json.metadata;
+        service.address = json.address;
+        service.tags = json.tags;
+        if !json.id.is_empty() {
+            service.id = json.id;
+        }
         Ok(service)
     }
 }
@@ -368,7 +387,7 @@ mod tests {
                 .to_owned()
                 + r#""family":"ipv4","#
                 + r#""since":"2026-11-20T00:00:00.000Z","session":"687d902f00000000","local":false,"#
-                + r#""tags":{"zone":"eu-1"},"services":[{"name":"billing","version":"","port":80,"#
+                + r#""tags":{"zone":"eu-1"},"services":[{"name":"billing","id":"billing","tags":[],"version":"","port":80,"#
                 + r#""status":"running","weight":3,"metadata":{}}]}"#
         );
         assert_eq!(serde_json::from_str::<crate::Member>(&json).expect("valid"), member);

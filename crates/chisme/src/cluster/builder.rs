@@ -248,7 +248,7 @@ impl Builder {
         self
     }
 
-    /// Registers a service from the start of the node until [`Cluster::deregister`]. If a name is
+    /// Registers a service from the start of the node until [`Cluster::deregister`]. If an id is
     /// given twice, the last service counts.
     pub fn service(mut self, service: Service) -> Self {
         self.record = self.record.with_service(service);

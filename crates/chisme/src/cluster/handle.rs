@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use chisme_proto::{
     ClusterName, Connectivity, ContactReport, ContactResult, IpNet, MemberState, NameError,
-    NodeName, NotReady, QuorumCount,
+    NodeName, NodeState, NotReady, QuorumCount,
 };
 use chisme_view::{Health, Member, Snapshot};
 use tokio::sync::{Semaphore, broadcast, mpsc, oneshot};
@@ -192,6 +192,17 @@ impl Cluster {
             return Err(NotReady::Stopped);
         }
         published.reach.not_ready.map_or(Ok(()), Err)
+    }
+
+    /// Returns what this node knows of its cluster. It never waits.
+    pub fn state(&self) -> NodeState {
+        self.0.channels.snapshots.get().reach.state
+    }
+
+    /// Returns whether this node has once had the same members, tags and services as a peer. It never waits.
+    #[doc(hidden)]
+    pub fn is_synced(&self) -> bool {
+        self.0.channels.snapshots.get().reach.is_synced
     }
 
     /// Returns how well this node is connected. It never waits.

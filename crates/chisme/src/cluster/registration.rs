@@ -11,7 +11,7 @@ use super::record::ChangeError;
 use crate::driver::Request;
 use crate::driver::service_owners::GuardId;
 
-/// The services of this node.
+/// The services of this node. A service is named by its [id](Service::id), which is its name by default.
 impl Cluster {
     /// Registers a service until the returned guard is dropped. If the future is dropped, the service is
     /// deregistered again, but peers may have seen it: not cancel safe.
@@ -29,11 +29,11 @@ impl Cluster {
     /// ```
     ///
     /// # Errors
-    /// [`ChangeError`], for example if this node has already registered a service of this name.
+    /// [`ChangeError`], for example if this node has already registered a service with this id.
     pub async fn register(&self, service: Service) -> Result<Registration, ChangeError> {
         // Create the guard before sending the request: if the caller drops this future, the guard
         // deregisters the service.
-        let registration = Registration::new(Arc::downgrade(self.channels()), service.name.clone());
+        let registration = Registration::new(Arc::downgrade(self.channels()), service.id.clone());
         self.edit_as(Some(registration.guard), RecordEdit::Register(service)).await?;
         Ok(registration)
     }
@@ -44,8 +44,8 @@ impl Cluster {
     ///
     /// # Errors
     /// [`ChangeError`] if it is not registered.
-    pub async fn set_status(&self, name: &str, status: ServiceStatus) -> Result<(), ChangeError> {
-        self.edit_record(RecordEdit::SetStatus { name: name.to_owned(), status }).await
+    pub async fn set_status(&self, id: &str, status: ServiceStatus) -> Result<(), ChangeError> {
+        self.edit_record(RecordEdit::SetStatus { name: id.to_owned(), status }).await
     }
 
     /// Sets the status of a service to draining: it gets no new work and finishes what it has.
@@ -54,8 +54,8 @@ impl Cluster {
     ///
     /// # Errors
     /// [`ChangeError`] if it is not registered.
-    pub async fn drain(&self, name: &str) -> Result<(), ChangeError> {
-        self.set_status(name, ServiceStatus::Draining).await
+    pub async fn drain(&self, id: &str) -> Result<(), ChangeError> {
+        self.set_status(id, ServiceStatus::Draining).await
     }
 
     /// Deregisters a service of this node. It also works if another part of the program holds its
@@ -65,8 +65,8 @@ impl Cluster {
     ///
     /// # Errors
     /// [`ChangeError`] if it is not registered.
-    pub async fn deregister(&self, name: &str) -> Result<(), ChangeError> {
-        self.edit_record(RecordEdit::Deregister(name.to_owned())).await
+    pub async fn deregister(&self, id: &str) -> Result<(), ChangeError> {
+        self.edit_record(RecordEdit::Deregister(id.to_owned())).await
     }
 }
 
@@ -79,19 +79,19 @@ impl Cluster {
 #[must_use = "the service is deregistered when this is dropped"]
 pub struct Registration {
     channels: Weak<Channels>,
-    name: String,
+    id: String,
     guard: GuardId,
     kept: bool,
 }
 
 impl Registration {
-    fn new(channels: Weak<Channels>, name: String) -> Self {
-        Self { channels, name, guard: GuardId::new(), kept: false }
+    fn new(channels: Weak<Channels>, id: String) -> Self {
+        Self { channels, id, guard: GuardId::new(), kept: false }
     }
 
-    /// Returns the name of the service.
-    pub fn name(&self) -> &str {
-        &self.name
+    /// Returns the [id](Service::id) of the service.
+    pub fn id(&self) -> &str {
+        &self.id
     }
 
     /// Changes the status of the service.
@@ -103,7 +103,7 @@ impl Registration {
     /// has stopped.
     pub async fn set_status(&self, status: ServiceStatus) -> Result<(), ChangeError> {
         let (answer, result) = oneshot::channel();
-        let edit = RecordEdit::SetStatus { name: self.name.clone(), status };
+        let edit = RecordEdit::SetStatus { name: self.id.clone(), status };
         let channels = self.channels.upgrade().ok_or(Stopped)?;
         let request = Request::EditRecord { edit, guard: Some(self.guard), answer: Some(answer) };
         channels.requests.send(request).await.map_err(|_| Stopped)?;
@@ -134,7 +134,7 @@ impl Drop for Registration {
             return;
         }
         let Some(channels) = self.channels.upgrade() else { return };
-        let edit = RecordEdit::Deregister(std::mem::take(&mut self.name));
+        let edit = RecordEdit::Deregister(std::mem::take(&mut self.id));
         let request = Request::EditRecord { edit, guard: Some(self.guard), answer: None };
         if let Err(TrySendError::Full(request)) = channels.requests.try_send(request) {
             let requests = channels.requests.clone();

@@ -130,12 +130,12 @@ impl Stream for ServiceWatch {
 fn changes(before: &[Instance], now: Vec<Instance>) -> Vec<ServiceChange> {
     let mut changes = Vec::new();
     for old in before {
-        if !now.iter().any(|new| is_same_process(old, new)) {
+        if !now.iter().any(|new| is_same_instance(old, new)) {
             changes.push(ServiceChange::Removed(old.clone()));
         }
     }
     for new in now {
-        match before.iter().find(|old| is_same_process(old, &new)) {
+        match before.iter().find(|old| is_same_instance(old, &new)) {
             None => changes.push(ServiceChange::Added(new)),
             Some(old) if *old != new => changes.push(ServiceChange::Changed(new)),
             Some(_) => {}
@@ -144,8 +144,10 @@ fn changes(before: &[Instance], now: Vec<Instance>) -> Vec<ServiceChange> {
     changes
 }
 
-fn is_same_process(one: &Instance, other: &Instance) -> bool {
-    one.member.name == other.member.name && one.member.session == other.member.session
+fn is_same_instance(one: &Instance, other: &Instance) -> bool {
+    let is_same_process =
+        one.member.name == other.member.name && one.member.session == other.member.session;
+    is_same_process && one.service.id == other.service.id
 }
 
 #[cfg(test)]

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
-use std::net::SocketAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
@@ -17,12 +16,15 @@ use crate::{Cluster, Instance, ServiceWatch};
 pub struct Discovery<S, F> {
     watch: ServiceWatch,
     connect: F,
-    known: BTreeMap<NodeName, Place>,
-    waiting: VecDeque<Change<NodeName, S>>,
+    known: BTreeMap<Key, Place>,
+    waiting: VecDeque<Change<Key, S>>,
 }
 
+/// The member of an instance, and the id of its service.
+type Key = (NodeName, String);
+
 /// A start of a process, and its address.
-type Place = (Session, Option<SocketAddr>);
+type Place = (Session, Option<String>);
 
 impl Cluster {
     /// Follows the running instances of a service. `connect` makes an endpoint of each instance, for example a client
@@ -52,7 +54,7 @@ impl<S, F: FnMut(&Instance) -> S> Discovery<S, F> {
         }
         let before = std::mem::take(&mut self.known);
         for one in &used {
-            self.known.insert(one.member.name.clone(), place(one));
+            self.known.insert(key(one), place(one));
         }
         for name in before.keys() {
             if !self.known.contains_key(name) {
@@ -60,20 +62,23 @@ impl<S, F: FnMut(&Instance) -> S> Discovery<S, F> {
             }
         }
         for one in used {
-            let name = &one.member.name;
-            if before.get(name) != Some(&place(one)) {
-                self.waiting.push_back(Change::Insert(name.clone(), (self.connect)(one)));
+            if before.get(&key(one)) != Some(&place(one)) {
+                self.waiting.push_back(Change::Insert(key(one), (self.connect)(one)));
             }
         }
     }
 }
 
+fn key(instance: &Instance) -> Key {
+    (instance.member.name.clone(), instance.service.id.clone())
+}
+
 fn place(instance: &Instance) -> Place {
-    (instance.member.session, instance.addr())
+    (instance.member.session, instance.authority())
 }
 
 impl<S: Unpin, F: FnMut(&Instance) -> S + Unpin> Stream for Discovery<S, F> {
-    type Item = Result<Change<NodeName, S>, Infallible>;
+    type Item = Result<Change<(NodeName, String), S>, Infallible>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         loop {
@@ -117,8 +122,8 @@ mod tests {
         let mut changes = Vec::new();
         while let Poll::Ready(Some(Ok(change))) = Pin::new(&mut *endpoints).poll_next(&mut cx) {
             changes.push(match change {
-                Change::Insert(name, ()) => format!("+{}", name.local()),
-                Change::Remove(name) => format!("-{}", name.local()),
+                Change::Insert((name, _), ()) => format!("+{}", name.local()),
+                Change::Remove((name, _)) => format!("-{}", name.local()),
             });
         }
         changes

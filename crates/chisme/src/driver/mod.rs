@@ -86,8 +86,9 @@ pub(crate) struct State {
     awaiting_reply: JoinSet<Option<(SocketAddr, Vec<u8>)>>,
     /// At most one for each seed that the node dials.
     seed_probes: JoinSet<Input<'static>>,
-    /// What handles know of why the node is joining.
+    /// What handles know of why the node is joining, and of whether it is synced.
     not_ready: Option<NotReady>,
+    is_synced: bool,
     lookups: JoinSet<Input<'static>>,
     lookup_wanted: bool,
     /// Events that readers have not seen yet.
@@ -277,7 +278,9 @@ impl Driver {
         let reach = self.node.reach();
         self.clock.set_heard(reach.last_heard);
         self.drain_outputs();
-        if std::mem::replace(&mut self.state.not_ready, reach.not_ready) != reach.not_ready {
+        if (self.state.not_ready, self.state.is_synced) != (reach.not_ready, reach.is_synced) {
+            self.state.not_ready = reach.not_ready;
+            self.state.is_synced = reach.is_synced;
             self.publish_state();
         }
         #[cfg(feature = "metrics")]

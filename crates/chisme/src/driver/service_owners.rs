@@ -44,7 +44,7 @@ impl ServiceOwners {
     pub(crate) fn begins(&mut self, request: RequestId, edit: &RecordEdit, guard: Option<GuardId>) {
         let change = match (edit, guard) {
             (RecordEdit::Register(service), Some(guard)) => {
-                Change::Claim(service.name.clone(), guard)
+                Change::Claim(service.id.clone(), guard)
             }
             (edit, _) => released_by(edit),
         };
@@ -68,7 +68,7 @@ impl ServiceOwners {
 fn released_by(edit: &RecordEdit) -> Change {
     match edit {
         RecordEdit::Register(service) | RecordEdit::Put(service) => {
-            Change::Release(vec![service.name.clone()])
+            Change::Release(vec![service.id.clone()])
         }
         RecordEdit::Deregister(name) => Change::Release(vec![name.clone()]),
         RecordEdit::Replace(_) => Change::ReleaseAll,

@@ -12,7 +12,7 @@ use hickory_resolver::proto::op::Query;
 pub(super) use hickory_resolver::proto::rr::RecordType;
 use hickory_resolver::proto::rr::{Name, RData};
 
-use super::lookup::Target;
+use super::lookup::{Target, is_own};
 use super::{SeedError, name_servers};
 
 /// The maximum number of targets of one SRV name that are resolved.
@@ -174,9 +174,4 @@ fn hosts_file(host: &str, family: RecordType) -> Vec<IpAddr> {
         return Vec::new();
     };
     lookup.answers().iter().filter_map(|record| record.data.ip_addr()).collect()
-}
-
-/// Returns whether an address belongs to this host.
-fn is_own(ip: IpAddr) -> bool {
-    std::net::UdpSocket::bind((ip, 0)).is_ok()
 }

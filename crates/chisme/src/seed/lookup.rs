@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use chisme_proto::Contact;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -68,19 +69,23 @@ pub(crate) struct Target {
     pub(super) port: u16,
 }
 
-/// Waits for parallel look-ups until `until` and returns their results. Returns an error only if
-/// all of them failed.
-pub(super) async fn gather<T: 'static>(
-    mut lookups: JoinSet<Result<T, SeedError>>,
+/// Waits for parallel look-ups until `until`, and returns their contacts in the order of their numbers.
+///
+/// Returns an error if all look-ups have failed, or if some got no answer and the others found only this host. That would
+/// look like evidence that the node is the first one.
+pub(super) async fn gather(
+    mut lookups: JoinSet<Result<(usize, Vec<Contact>), SeedError>>,
     until: Instant,
-) -> Result<Vec<T>, SeedError> {
+) -> Result<Vec<Vec<Contact>>, SeedError> {
     let mut found = Vec::new();
     let mut failed = None;
     loop {
         match tokio::time::timeout_at(until, lookups.join_next()).await {
             Ok(None) => break,
             Ok(Some(Ok(Ok(one)))) => found.push(one),
-            Ok(Some(Ok(Err(error)))) => failed = Some(error),
+            Ok(Some(Ok(Err(error)))) => {
+                failed = failed.into_iter().chain([error]).max_by_key(SeedError::severity);
+            }
             Ok(Some(Err(panicked))) => failed = Some(SeedError::Other(panicked.to_string())),
             Err(_) => {
                 failed = Some(SeedError::Timeout);
@@ -88,8 +93,24 @@ pub(super) async fn gather<T: 'static>(
             }
         }
     }
+    found.sort_unstable_by_key(|&(number, _)| number);
+    let found: Vec<Vec<Contact>> = found.into_iter().map(|(_, contacts)| contacts).collect();
     match failed {
         Some(error) if found.is_empty() => Err(error),
-        _ => Ok(found),
+        None | Some(SeedError::NoSuchName | SeedError::NoData) => Ok(found),
+        Some(error) if found.iter().flatten().all(|contact| is_only_here(contact.addr.ip())) => {
+            Err(error)
+        }
+        Some(_) => Ok(found),
     }
+}
+
+/// Loopback does not count: other nodes of this host may listen there.
+fn is_only_here(ip: IpAddr) -> bool {
+    !ip.is_loopback() && is_own(ip)
+}
+
+/// Returns whether this host has the address.
+pub(super) fn is_own(ip: IpAddr) -> bool {
+    std::net::UdpSocket::bind((ip, 0)).is_ok()
 }

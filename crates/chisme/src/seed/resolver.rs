@@ -94,14 +94,7 @@ impl Resolver {
                 Ok((n, contacts_at(&ips, port)))
             });
         }
-        let mut found = gather(lookups, until).await?;
-        // In the order of the targets.
-        found.sort_unstable_by_key(|&(n, _)| n);
-        let mut contacts = Vec::new();
-        for (_, of_target) in found {
-            contacts.extend(of_target);
-        }
-        Ok(contacts)
+        Ok(gather(lookups, until).await?.concat())
     }
 
     /// Returns all addresses of a host, or the address itself if it is a literal.

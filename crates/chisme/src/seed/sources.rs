@@ -167,9 +167,9 @@ impl SeedSource for FileSeeds {
         Box::pin(async {
             let until = Instant::now() + GATHER_TIMEOUT;
             let mut lookups = JoinSet::new();
-            for seed in self.read()? {
+            for (number, seed) in self.read()?.into_iter().enumerate() {
                 let resolver = self.resolver.clone();
-                lookups.spawn(async move { resolver.contacts(&seed).await });
+                lookups.spawn(async move { Ok((number, resolver.contacts(&seed).await?)) });
             }
             let lines = gather(lookups, until).await?;
             Ok(interleave(lines.iter().map(Vec::as_slice).collect()))

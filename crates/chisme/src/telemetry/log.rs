@@ -82,7 +82,7 @@ fn services(member: &Member) -> String {
     let all = &member.record.services;
     let mut shown = Vec::new();
     for service in all.values().take(MAX) {
-        shown.push(format!("{} {}", service.name, service.status));
+        shown.push(format!("{} {}", service.id, service.status));
     }
     if all.len() > MAX {
         shown.push(format!("{} more", all.len() - MAX));

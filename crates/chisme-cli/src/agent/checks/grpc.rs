@@ -55,6 +55,7 @@ mod tests {
 
     use super::*;
     use crate::agent::checks::probe::Outcome;
+    use crate::agent::checks::tls::Verification;
     use crate::api::health_check::Check;
 
     /// Answers calls of the health protocol: `billing` is serving, and others are not.
@@ -85,7 +86,7 @@ mod tests {
         });
         let check =
             |service: &str| format!("grpc://{addr}/{service}").parse::<Check>().expect("valid");
-        assert_eq!(check("billing").run().await, Ok(Outcome::Works));
-        assert_eq!(check("other").run().await, Err("not serving".to_owned()));
+        assert_eq!(check("billing").run(Verification::Skip).await, Ok(Outcome::Works(None)));
+        assert_eq!(check("other").run(Verification::Skip).await, Err("not serving".to_owned()));
     }
 }

@@ -2,6 +2,7 @@
 
 use std::error::Error;
 use std::io;
+use std::net::IpAddr;
 use std::process::Stdio;
 
 use chisme_terminal::system;
@@ -9,32 +10,34 @@ use rustix::process::{Pid, Signal, kill_process_group};
 
 use super::http::get;
 use super::tcp::{connect, is_resource_exhaustion};
+use super::tls::Verification;
 use crate::api::health_check::Check;
 
 impl Check {
     /// Runs the check once. The error says why the service does not work.
-    pub(super) async fn run(&self) -> Result<Outcome, String> {
+    pub(super) async fn run(&self, verification: Verification) -> Result<Outcome, String> {
         match self {
             Self::Http(uri) => {
-                let status = match get(uri).await {
+                let status = match get(uri, verification).await {
                     Ok(status) => status,
                     Err(error) if is_resource_exhaustion(&*error) => return Ok(Outcome::Unknown),
                     Err(error) => return Err(reason(&*error)),
                 };
                 if (200..400).contains(&status) {
-                    Ok(Outcome::Works)
+                    Ok(Outcome::Works(None))
                 } else {
                     Err(format!("HTTP status {status}"))
                 }
             }
+            Self::Port => Err("this check needs a service".to_owned()),
             Self::Tcp(server) => match connect(server.clone()).await {
-                Ok(_) => Ok(Outcome::Works),
+                Ok(_) => Ok(Outcome::Works(None)),
                 Err(error) if is_resource_exhaustion(&error) => Ok(Outcome::Unknown),
                 Err(error) => Err(system(&error)),
             },
             #[cfg(feature = "grpc")]
             Self::Grpc { server, service } => match super::grpc::check(server, service).await {
-                Ok(()) => Ok(Outcome::Works),
+                Ok(()) => Ok(Outcome::Works(None)),
                 Err(error) if is_resource_exhaustion(&*error) => Ok(Outcome::Unknown),
                 Err(error) => Err(reason(&*error)),
             },
@@ -57,7 +60,7 @@ impl Check {
                     ProcessGroup(shell.id().and_then(|id| Pid::from_raw(id.cast_signed())));
                 let status = shell.wait().await.map_err(|error| system(&error))?;
                 group.0 = None;
-                if status.success() { Ok(Outcome::Works) } else { Err(status.to_string()) }
+                if status.success() { Ok(Outcome::Works(None)) } else { Err(status.to_string()) }
             }
         }
     }
@@ -66,7 +69,8 @@ impl Check {
 /// The result of a check of a service that has not failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
-    Works,
+    /// With the address to publish, if the service does not listen at all addresses of its node.
+    Works(Option<IpAddr>),
     /// The check could not begin.
     Unknown,
 }
@@ -107,7 +111,7 @@ mod tests {
         // A child of the shell keeps the pipe open for as long as it lives.
         let check = Check::Command(format!("sleep 100 >{} | cat", path.display()));
         let mut pipe = tokio::select! {
-            ended = check.run() => panic!("{ended:?}"),
+            ended = check.run(Verification::Skip) => panic!("{ended:?}"),
             opened = tokio::fs::File::open(&path) => opened.expect("the child has started"),
         };
         let closed = timeout(Duration::from_secs(60), pipe.read(&mut [0; 1])).await;

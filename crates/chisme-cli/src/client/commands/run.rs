@@ -5,27 +5,31 @@ use std::process::{Command, ExitCode};
 use std::time::Duration;
 
 use anyhow::Context;
-use chisme::{ServiceStatus, in_background};
+use chisme::in_background;
 use rustix::process::{Pid, Signal, getpid, kill_process};
 use signal_hook::iterator::SignalsInfo;
 use signal_hook::iterator::exfiltrator::WithOrigin;
 use tokio::sync::mpsc;
-use tokio::time::sleep;
+use tokio::time::{Instant, timeout_at};
 
 use crate::api::health_check::{Check, CheckPlan};
 use crate::api::services::Offer;
+use crate::client::connection::MAX_WAIT_TIMEOUT;
 use crate::client::lease::{LEASE_TTL, Registration, validate};
-use crate::config::flags::values::unique;
 use crate::config::flags::{RunArgs, Target};
 use crate::config::secret_variables;
 use crate::process::pid1::wait_for;
 use crate::process::supervisor::{FORWARDED_SIGNALS, TERMINATING_SIGNALS, forwarded, has_terminal};
 
-/// How long the program still gets requests after the service drains. Meanwhile the other members learn of it.
-const DRAIN_DELAY: Duration = Duration::from_millis(500);
+/// How long the program still gets requests after the service drains, besides the TTL of DNS. Traefik applies a change at most
+/// every 2 s: with 0.5 s it loses requests in a rolling restart, and with 4 s none.
+const DEFAULT_DRAIN: Duration = Duration::from_secs(5);
 
 /// A process that signals a whole group may send the signal to this one again. Those within this time count as one.
 const REPEATED_SIGNAL_WINDOW: Duration = Duration::from_millis(50);
+
+/// After this time, the same signal comes from a user who does not want to wait.
+const SECOND_SIGNAL_DELAY: Duration = Duration::from_millis(500);
 
 /// The maximum number of signals that wait.
 const MAX_SIGNALS: usize = 16;
@@ -33,28 +37,18 @@ const MAX_SIGNALS: usize = 16;
 /// `chisme run`
 pub(crate) async fn run(args: &RunArgs, target: &Target) -> anyhow::Result<ExitCode> {
     let (name, port) = &args.service;
-    let check = match args.check.plan() {
-        Some(check) => check,
-        None => CheckPlan::from(Check::Tcp(format!("127.0.0.1:{port}"))),
-    };
-    let offer = Offer {
-        port: *port,
-        version: args.version.clone(),
-        status: ServiceStatus::Running,
-        weight: 1,
-        metadata: unique(args.meta.clone())?,
-        ttl: Some(LEASE_TTL),
-        check: Some(check),
-    };
-    validate(name, &offer)?;
+    let service = args.instance.service(name, *port)?;
+    let check = args.check.plan().unwrap_or_else(|| CheckPlan::from(Check::Port));
+    let offer = Offer { ttl: Some(LEASE_TTL), check: Some(check), ..Offer::of(&service) };
+    validate(&service)?;
 
     let signals = listen()?;
     let supervisor = start_supervisor(&args.command)?;
-    let registration = Registration::new(name, &offer, target);
+    let registration = Registration::new(&service.id, &offer, target);
     let status = tokio::select! {
         // As process 1 of a container, this also collects orphans.
         status = in_background(move || wait_for(supervisor)) => status,
-        never = pass_on(signals, supervisor, &registration) => match never {},
+        never = pass_on(signals, supervisor, &registration, args.drain) => match never {},
         never = registration.keep() => match never {},
     };
     registration.end().await;
@@ -80,23 +74,41 @@ async fn pass_on(
     mut signals: mpsc::Receiver<Signal>,
     supervisor: Pid,
     registration: &Registration<'_>,
+    drain: Option<Duration>,
 ) -> std::convert::Infallible {
     let mut is_draining = false;
     while let Some(signal) = signals.recv().await {
         if TERMINATING_SIGNALS.contains(&signal) && !is_draining {
             is_draining = true;
             let has_drained = registration.drain().await;
-            sleep(if has_drained { DRAIN_DELAY } else { REPEATED_SIGNAL_WINDOW }).await;
-            while let Ok(other) = signals.try_recv() {
-                if other != signal {
-                    _ = kill_process(supervisor, other);
-                }
+            let mut drain = drain.unwrap_or(DEFAULT_DRAIN + registration.dns_ttl());
+            if !has_drained {
+                drain = Duration::ZERO;
             }
+            wait_for_drain(drain, signal, &mut signals, supervisor).await;
         }
         // The program may have ended meanwhile.
         _ = kill_process(supervisor, signal);
     }
     std::future::pending().await
+}
+
+/// Waits until the drain time is over, or the user repeats `signal`. Passes other signals on meanwhile.
+async fn wait_for_drain(
+    drain: Duration,
+    signal: Signal,
+    signals: &mut mpsc::Receiver<Signal>,
+    supervisor: Pid,
+) {
+    let started = Instant::now();
+    let end = started + drain.clamp(REPEATED_SIGNAL_WINDOW, MAX_WAIT_TIMEOUT);
+    while let Ok(Some(other)) = timeout_at(end, signals.recv()).await {
+        if other != signal {
+            _ = kill_process(supervisor, other);
+        } else if started.elapsed() > SECOND_SIGNAL_DELAY {
+            return;
+        }
+    }
 }
 
 /// Returns the signals that the program does not get by itself.

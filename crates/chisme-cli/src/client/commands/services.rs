@@ -1,6 +1,7 @@
 //! `chisme services` and `chisme instances`: lists the services of all members, and registers those of the agent's node.
 
 use std::process::ExitCode;
+use std::time::Duration;
 
 use anyhow::bail;
 use chisme::{Instance, shutdown_signal};
@@ -12,9 +13,10 @@ use crate::client::connection::{Client, ClientError, MAX_WAIT_TIMEOUT, next_even
 use crate::client::exit_status::AGENT_STOPPED;
 use crate::client::lease::{LEASE_TTL, Registration, validate};
 use crate::client::tables::service_table;
-use crate::config::flags::values::unique;
 use crate::config::flags::{RegisterArgs, Target};
 use crate::dns;
+
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// `chisme services`
 pub(crate) async fn list(agent: &Client, json: bool) -> anyhow::Result<ExitCode> {
@@ -30,17 +32,12 @@ pub(crate) async fn list(agent: &Client, json: bool) -> anyhow::Result<ExitCode>
 
 /// `chisme services register`
 pub(crate) async fn register(args: &RegisterArgs, target: &Target) -> anyhow::Result<ExitCode> {
-    let offer = Offer {
-        port: args.port,
-        version: args.version.clone(),
-        status: args.status,
-        weight: args.weight,
-        metadata: unique(args.meta.clone())?,
-        ttl: if args.hold { Some(LEASE_TTL) } else { None },
-        check: args.check.plan(),
-    };
-    validate(&args.name, &offer)?;
-    let registration = Registration::new(&args.name, &offer, target);
+    let service = args.instance.service(&args.name, args.port)?;
+    let service = service.status(args.status).weight(args.weight);
+    validate(&service)?;
+    let ttl = if args.hold { Some(LEASE_TTL) } else { None };
+    let offer = Offer { ttl, check: args.check.plan(), ..Offer::of(&service) };
+    let registration = Registration::new(&service.id, &offer, target);
     let registered = registration.renew().await?;
     if args.hold {
         tokio::select! {
@@ -76,14 +73,23 @@ async fn follow(agent: &Client, name: &str, json: bool) -> anyhow::Result<()> {
     let mut events = agent.events().await?;
     let mut printed = None;
     while next_events(&mut events, MAX_WAIT_TIMEOUT).await?.is_some() {
-        let mut instances = match agent.instances(name).await {
-            Err(ClientError::NoAgent { .. }) => break,
-            instances => instances?,
+        let mut instances = loop {
+            match agent.instances(name).await {
+                Err(ClientError::NoAgent { .. }) => bail!(AGENT_STOPPED),
+                // The agent does not know its cluster yet.
+                Err(ClientError::Refused(_)) => tokio::time::sleep(RETRY_INTERVAL).await,
+                instances => break instances?,
+            }
         };
         // The agent returns them in random order. Sort them, so that only real changes are printed.
         instances.sort_by_key(|instance| {
             let member = &instance.member;
-            (!member.is_local, instance.is_in_doubt(), member.name.clone())
+            (
+                !member.is_local,
+                instance.is_in_doubt(),
+                member.name.clone(),
+                instance.service.id.clone(),
+            )
         });
         if printed.as_ref() != Some(&instances) {
             print(&instances, json)?;

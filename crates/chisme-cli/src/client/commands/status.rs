@@ -157,6 +157,7 @@ mod tests {
             session: "1".to_owned(),
             version: "0.1.0".to_owned(),
             uptime_s: 61,
+            dns_ttl_s: 0,
             bound: vec![([0, 0, 0, 0], 4747).into()],
             advertised: Vec::new(),
             cookie: "--cookie".to_owned(),

@@ -134,6 +134,14 @@ pub(crate) struct AgentArgs {
     #[arg(long, value_name = "DURATION", value_parser = values::retention, help_heading = "Members")]
     pub(crate) forget_after: Option<Duration>,
 
+    // Discovery
+    /// How long an agent that is cut off keeps answering with the instances that it knew last.
+    #[arg(long, value_name = "DURATION", value_parser = values::duration, default_value = "5m", help_heading = "Discovery")]
+    pub(crate) stale_timeout: Duration,
+    /// How long the instances of a member that is down stay listed as critical, so that monitoring can alert.
+    #[arg(long, value_name = "DURATION", value_parser = values::duration, default_value = "1h", help_heading = "Discovery")]
+    pub(crate) down_retention: Duration,
+
     // HTTP
     /// The address for the HTTP API, with /ready and /metrics. Everybody who reaches it can read what the agent knows.
     /// [default: none, only the Unix socket]
@@ -214,7 +222,7 @@ Configuration file (TOML):
   [[service]]
   name = \"billing\"
   port = 8080
-  version = \"2.3\"            # and status, weight, metadata = { key = \"value\" }
+  version = \"2.3\"            # and id, address, tags, status, weight, metadata = { key = \"value\" }
 
 Signals:
   SIGTERM and Ctrl-C leave the cluster gracefully, a second one stops at once.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 
-use super::services::CheckArgs;
+use super::services::{CheckArgs, InstanceArgs};
 use super::values;
 
 /// `chisme run`
@@ -13,12 +13,12 @@ pub(crate) struct RunArgs {
     /// The name of the service, and the port where it listens.
     #[arg(long, value_name = "NAME:PORT", value_parser = values::service_and_port)]
     pub(crate) service: (String, u16),
-    /// Free text, such as 2.3.1.
-    #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
-    pub(crate) version: String,
-    /// Free text by key (repeatable).
-    #[arg(long, value_name = "KEY=VALUE", value_parser = values::pair)]
-    pub(crate) meta: Vec<(String, String)>,
+    #[command(flatten)]
+    pub(crate) instance: InstanceArgs,
+    /// How long the program keeps running after SIGTERM has drained the service, so that proxies and DNS caches follow. A
+    /// second signal ends the wait. [default: 5s plus the agent's --dns-ttl]
+    #[arg(long, value_name = "TIME", value_parser = values::duration)]
+    pub(crate) drain: Option<Duration>,
     /// The program and its arguments.
     #[arg(value_name = "COMMAND", required = true, last = true)]
     pub(crate) command: Vec<String>,

@@ -3,7 +3,8 @@
 use std::num::NonZeroU16;
 use std::time::Duration;
 
-use chisme::ServiceStatus;
+use chisme::{Service, ServiceStatus};
+use chisme_terminal::UsageError;
 use clap::{Args, Subcommand};
 
 use super::values;
@@ -19,8 +20,8 @@ pub(crate) enum ServicesCommand {
     /// Change the status of a service: starting, running, draining or paused.
     #[command(after_help = "Example:\n  chisme services status billing paused")]
     Status {
-        /// The service.
-        #[arg(value_name = "NAME", value_parser = values::service_name)]
+        /// The id of the service, which is its name by default.
+        #[arg(value_name = "ID", value_parser = values::service_id)]
         name: String,
         /// starting, running, draining or paused. Other nodes use only running ones.
         #[arg(value_name = "STATUS")]
@@ -29,8 +30,8 @@ pub(crate) enum ServicesCommand {
     /// Stop new work for a service: the same as `status NAME draining`.
     #[command(after_help = "Example:\n  chisme services drain billing")]
     Drain {
-        /// The service.
-        #[arg(value_name = "NAME", value_parser = values::service_name)]
+        /// The id of the service, which is its name by default.
+        #[arg(value_name = "ID", value_parser = values::service_id)]
         name: String,
         /// If the agent restarts, a service with a check or a lease gets work again. For a hook that also runs when only the
         /// agent stops.
@@ -40,8 +41,8 @@ pub(crate) enum ServicesCommand {
     /// Deregister a service.
     #[command(after_help = "Example:\n  chisme services deregister billing")]
     Deregister {
-        /// The service.
-        #[arg(value_name = "NAME", value_parser = values::service_name)]
+        /// The id of the service, which is its name by default.
+        #[arg(value_name = "ID", value_parser = values::service_id)]
         name: String,
     },
 }
@@ -49,18 +50,14 @@ pub(crate) enum ServicesCommand {
 /// `chisme services register`
 #[derive(Args, Debug)]
 pub(crate) struct RegisterArgs {
-    /// The service: letters, digits, _ - . and /.
+    /// The service: letters, digits, _ - . / and #.
     #[arg(value_name = "NAME", value_parser = values::service_name)]
     pub(crate) name: String,
-    /// The port where it listens, at the node's address.
+    /// The port where it listens.
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     pub(crate) port: u16,
-    /// Free text, such as 2.3.1.
-    #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
-    pub(crate) version: String,
-    /// Free text by key (repeatable).
-    #[arg(long, value_name = "KEY=VALUE", value_parser = values::pair)]
-    pub(crate) meta: Vec<(String, String)>,
+    #[command(flatten)]
+    pub(crate) instance: InstanceArgs,
     /// Its weight in weighted selection, relative to the other instances; 0 means never.
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub(crate) weight: u16,
@@ -74,22 +71,57 @@ pub(crate) struct RegisterArgs {
     pub(crate) check: CheckArgs,
 }
 
+/// What describes an instance, besides its name and port.
+#[derive(Args, Clone, Debug)]
+pub(crate) struct InstanceArgs {
+    /// Tells this instance from others on the same node. [default: the name]
+    #[arg(long, value_name = "ID", value_parser = values::service_id)]
+    id: Option<String>,
+    /// An IP address or a host name, if the service is not at the address of the node.
+    #[arg(long, value_name = "HOST", default_value = "", hide_default_value = true)]
+    address: String,
+    /// A tag that selects the instance in DNS and in the Consul API (repeatable).
+    #[arg(long, value_name = "TAG")]
+    tag: Vec<String>,
+    /// Free text, such as 2.3.1.
+    #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
+    version: String,
+    /// Free text by key (repeatable).
+    #[arg(long, value_name = "KEY=VALUE", value_parser = values::pair)]
+    meta: Vec<(String, String)>,
+}
+
+impl InstanceArgs {
+    /// Returns the running service that these flags describe.
+    pub(crate) fn service(&self, name: &str, port: u16) -> Result<Service, UsageError> {
+        let mut service = Service::new(name, port)
+            .id(self.id.as_deref().unwrap_or(name))
+            .address(&self.address)
+            .version(&self.version);
+        service.tags.clone_from(&self.tag);
+        service.metadata = values::unique(self.meta.clone())?;
+        Ok(service)
+    }
+}
+
 /// How an agent finds out whether a service works.
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Health check")]
 pub(crate) struct CheckArgs {
-    /// http://HOST:PORT/PATH, tcp://HOST:PORT, grpc://HOST:PORT[/SERVICE] or exec:COMMAND. The agent runs it, and takes
-    /// the service out while it fails.
+    /// http(s)://HOST:PORT/PATH, tcp://HOST:PORT, grpc://HOST:PORT[/SERVICE], exec:COMMAND, or `port` for the published
+    /// address. The agent runs it, and takes the service out while it fails.
     #[arg(long, value_name = "CHECK")]
     check: Option<Check>,
     /// How soon the agent notices that the service has stopped to work, even if it hangs.
     #[arg(long, value_name = "TIME", default_value = "2s", requires = "check")]
     #[arg(value_parser = values::duration)]
     interval: Duration,
-    /// A check that takes longer has failed. At most half of --interval.
-    #[arg(long, value_name = "TIME", default_value = "1s", requires = "check")]
-    #[arg(value_parser = values::duration)]
-    check_timeout: Duration,
+    /// A check that takes longer has failed. [default: 1s, or half of a shorter --interval]
+    #[arg(long, value_name = "TIME", requires = "check", value_parser = values::duration)]
+    check_timeout: Option<Duration>,
+    /// Accept any certificate in an https check. Otherwise it must be trusted by the system, or by $SSL_CERT_FILE of the agent.
+    #[arg(long, requires = "check")]
+    tls_skip_verify: bool,
     /// How many checks in a row must succeed until the service runs.
     #[arg(long, value_name = "N", default_value = "1", requires = "check")]
     rise: NonZeroU16,
@@ -105,6 +137,7 @@ impl CheckArgs {
             target: self.check.clone()?,
             interval: self.interval,
             timeout: self.check_timeout,
+            tls_skip_verify: self.tls_skip_verify,
             rise: self.rise,
             fall: self.fall,
         })

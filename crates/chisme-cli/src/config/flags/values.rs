@@ -96,6 +96,11 @@ pub(super) fn service_name(text: &str) -> Result<String, RecordError> {
     Ok(text.to_owned())
 }
 
+pub(super) fn service_id(text: &str) -> Result<String, RecordError> {
+    Record::default().with_service(Service::new("service", 0).id(text)).check()?;
+    Ok(text.to_owned())
+}
+
 /// Parses the name of a service and its port, as in `billing:9002`.
 pub(super) fn service_and_port(text: &str) -> Result<(String, u16), String> {
     let Some((name, port)) = text.split_once(':') else {

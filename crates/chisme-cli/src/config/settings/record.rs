@@ -17,10 +17,10 @@ pub(super) fn record(file: &ConfigFile) -> Result<(Record, BTreeMap<String, Offe
 
     let mut checked = BTreeMap::new();
     for table in &file.services {
-        let name = &table.name;
+        let name = table.id.as_ref().unwrap_or(&table.name);
         if record.services.contains_key(name) {
             return Err(UsageError::new(format!(
-                "`service` in {path}: {name:?} stands there twice"
+                "`service` in {path}: {name:?} stands there twice: give each instance an `id`"
             )));
         }
         let offer = offer(table);
@@ -39,6 +39,10 @@ pub(super) fn record(file: &ConfigFile) -> Result<(Record, BTreeMap<String, Offe
 
 fn offer(table: &ServiceTable) -> Offer {
     Offer {
+        name: Some(table.name.clone()),
+        id: table.id.clone(),
+        address: table.address.clone(),
+        tags: table.tags.clone(),
         port: table.port,
         version: table.version.clone(),
         status: table.status,

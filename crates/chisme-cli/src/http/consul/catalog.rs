@@ -1,112 +1,111 @@
-//! The handlers of the Consul-compatible catalog and health endpoints.
+//! The handlers of `/v1/catalog`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use axum::Json;
 use axum::extract::{Path, State};
-use axum::response::{IntoResponse, Response};
-use chisme::Snapshot;
+use axum::response::Response;
+use chisme::{Instance, Snapshot};
+use serde_json::json;
 
-use super::blocking_query::{index_of, wait_for_change};
+use super::blocking_query::{index_of, wait_for_change, with_index};
 use super::parameters::ConsulQuery;
-use super::rows::{AgentConfig, AgentSelf, CatalogRow, CheckRow, HealthRow, Row};
-use super::tags::tags;
+use super::rows::{CatalogRow, NodeRow, ServiceRow};
+use crate::agent::catalog;
+use crate::api::service_tags::tags;
 use crate::http::handler_state::HandlerState;
 use crate::http::json_list::list;
 #[cfg(test)]
-use crate::http::openapi::responses::BadQuery;
+use crate::http::openapi::responses::{BadQuery, Unavailable};
 use crate::http::service_entries::keys;
 
-/// As in Consul: the name of the cluster, as a datacenter.
-#[cfg_attr(test, utoipa::path(
-    get, path = "/v1/agent/self",
-    responses((status = 200, description = "The agent", body = AgentSelf)),
-))]
-pub(crate) async fn agent(State(shared): State<HandlerState>) -> Json<AgentSelf> {
-    let datacenter = shared.agent.cluster_name.clone();
-    let node_name = shared.agent.cluster.name().to_string();
-    Json(AgentSelf { config: AgentConfig { datacenter, node_name } })
-}
+type Answer = Result<Response, catalog::Unavailable>;
 
 /// As in Consul: the names of all services, with the tags of their instances.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/catalog/services",
     params(ConsulQuery),
-    responses((status = 200, description = "The tags by service", body = BTreeMap<String, Vec<String>>), BadQuery),
+    responses((status = 200, description = "The tags by service", body = BTreeMap<String, Vec<String>>), BadQuery, Unavailable),
 ))]
 pub(crate) async fn service_names(
     State(shared): State<HandlerState>,
     query: ConsulQuery,
-) -> Response {
-    let changed = wait_for_change(&shared.agent.cluster, &query, |snapshot| {
+) -> Answer {
+    let changed = wait_for_change(&shared.agent, &query, None, |snapshot| {
         index_of(&tags_by_service(snapshot, &query))
     });
-    let (index, snapshot) = changed.await;
-    with_index(index, Json(tags_by_service(&snapshot, &query)))
+    let (index, snapshot) = changed.await?;
+    Ok(with_index(index, Json(tags_by_service(&snapshot, &query))))
 }
 
-/// As in Consul: the instances of a service in any status, those on suspected members last.
+/// As in Consul: the instances of a service in any status, those in doubt last.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/catalog/service/{name}",
     params(("name" = String, Path, description = "The name of the service. It may contain slashes."), ConsulQuery),
-    responses((status = 200, description = "The instances", body = Vec<CatalogRow>), BadQuery),
+    responses((status = 200, description = "The instances", body = Vec<CatalogRow>), BadQuery, Unavailable),
 ))]
 pub(crate) async fn service_instances(
     State(shared): State<HandlerState>,
     Path(name): Path<String>,
     query: ConsulQuery,
-) -> Response {
-    rows::<CatalogRow>(&shared, Some(&name), query).await
+) -> Answer {
+    let changed = wait_for_change(&shared.agent, &query, Some(&name), |snapshot| {
+        index_of(&query.select(snapshot, Some(&name)))
+    });
+    let (index, snapshot) = changed.await?;
+    let keys = keys(&query.select(&snapshot, Some(&name)));
+    let cluster_name = shared.agent.cluster_name.clone();
+    let rows = list(&shared.agent.cluster, snapshot, keys, move |snapshot, key| {
+        Some(CatalogRow::new(&key.instance(snapshot)?, &cluster_name))
+    });
+    Ok(with_index(index, rows))
 }
 
-/// As in Consul: the instances of a service with their checks.
-///
-/// Running instances pass, all others are critical.
-#[cfg_attr(test, utoipa::path(
-    get, path = "/v1/health/service/{name}",
-    params(("name" = String, Path, description = "The name of the service. It may contain slashes."), ConsulQuery),
-    responses((status = 200, description = "The instances", body = Vec<HealthRow>), BadQuery),
-))]
-pub(crate) async fn service_health(
+pub(crate) async fn datacenters(State(shared): State<HandlerState>) -> Json<[String; 1]> {
+    Json([shared.agent.cluster_name.clone()])
+}
+
+pub(crate) async fn nodes(State(shared): State<HandlerState>, query: ConsulQuery) -> Answer {
+    let changed = wait_for_change(&shared.agent, &query, None, |snapshot| {
+        let mut indexes = Vec::new();
+        for member in snapshot.members().iter().filter(|member| query.includes_member(member)) {
+            let ips: Vec<_> = member.service_ips().collect();
+            indexes.push(index_of(&(member.name.as_str(), ips, &member.record.tags)));
+        }
+        index_of(&indexes)
+    });
+    let (index, snapshot) = changed.await?;
+    let places = (0..snapshot.members().len()).collect();
+    let cluster_name = shared.agent.cluster_name.clone();
+    let rows = list(&shared.agent.cluster, snapshot, places, move |snapshot, place: usize| {
+        let member = &snapshot.members()[place];
+        query.includes_member(member).then(|| NodeRow::new(member, &cluster_name))
+    });
+    Ok(with_index(index, rows))
+}
+
+/// A member with its services. The answer is `null` if there is no such member.
+pub(crate) async fn node(
     State(shared): State<HandlerState>,
     Path(name): Path<String>,
     query: ConsulQuery,
-) -> Response {
-    rows::<HealthRow>(&shared, Some(&name), query).await
-}
-
-/// As in Consul: the checks of all services.
-#[cfg_attr(test, utoipa::path(
-    get, path = "/v1/health/state/any",
-    params(ConsulQuery),
-    responses((status = 200, description = "The checks", body = Vec<CheckRow>), BadQuery),
-))]
-pub(crate) async fn checks(State(shared): State<HandlerState>, query: ConsulQuery) -> Response {
-    rows::<CheckRow>(&shared, None, query).await
-}
-
-/// Answers with a row for each instance of a service, or of all services if `name` is none.
-async fn rows<R: Row>(shared: &HandlerState, name: Option<&str>, query: ConsulQuery) -> Response {
-    let changed = wait_for_change(&shared.agent.cluster, &query, |snapshot| {
-        index_of(&query.select(snapshot, name))
+) -> Answer {
+    let cluster_name = &shared.agent.cluster_name;
+    let changed = wait_for_change(&shared.agent, &query, None, |snapshot| {
+        index_of(&node_with_services(snapshot, &name, cluster_name))
     });
-    let (index, snapshot) = changed.await;
-    let keys = keys(&query.select(&snapshot, name));
-    let cluster_name = shared.agent.cluster_name.clone();
-    let rows = list(&shared.agent.cluster, snapshot, keys, move |snapshot, key| {
-        Some(R::new(&key.instance(snapshot)?, &cluster_name))
-    });
-    with_index(index, rows)
+    let (index, snapshot) = changed.await?;
+    Ok(with_index(index, Json(node_with_services(&snapshot, &name, cluster_name))))
 }
 
-/// Adds the headers that clients of Consul read.
-fn with_index(index: u64, answer: impl IntoResponse) -> Response {
-    let headers = [
-        ("x-consul-index", index.to_string()),
-        ("x-consul-knownleader", "true".to_owned()),
-        ("x-consul-lastcontact", "0".to_owned()),
-    ];
-    (headers, answer).into_response()
+fn node_with_services(snapshot: &Snapshot, name: &str, cluster: &str) -> Option<serde_json::Value> {
+    let member = snapshot.member(&name.parse().ok()?)?;
+    let mut services = BTreeMap::new();
+    for (id, service) in &member.record.services {
+        let instance = Instance { member: member.clone(), service: service.clone() };
+        services.insert(id, ServiceRow::new(&instance));
+    }
+    Some(json!({ "Node": NodeRow::new(member, cluster), "Services": services }))
 }
 
 fn tags_by_service(snapshot: &Snapshot, query: &ConsulQuery) -> BTreeMap<String, BTreeSet<String>> {

@@ -7,9 +7,9 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use chisme::json::parse_duration;
-use chisme::{ServiceStatus, Snapshot};
+use chisme::{Member, ServiceStatus, Snapshot};
 
-use super::tags::tags;
+use crate::api::service_tags::has_tag;
 use crate::http::errors::problem;
 use crate::http::handler_state::HandlerState;
 use crate::http::service_entries::{Entry, entries};
@@ -31,7 +31,7 @@ pub(crate) struct ConsulQuery {
     /// How long to wait for another response, such as 10s; at most 20 s.
     #[cfg_attr(test, param(value_type = Option<String>))]
     pub(super) wait: Duration,
-    /// Only instances with this tag, such as `proto=grpc`. May be repeated.
+    /// Only instances with this tag, such as `primary`. May be repeated.
     #[cfg_attr(test, param(rename = "tag", value_type = Option<String>))]
     tags: Vec<String>,
     /// Only instances on members with this tag, such as `zone:eu-1`. May be repeated.
@@ -72,6 +72,10 @@ impl ConsulQuery {
                 "filter" => {
                     return Err("filter is not supported: use tag or node-meta".to_owned());
                 }
+                "peer" | "sameness-group" => return Err(format!("{key} is not supported")),
+                "ns" | "partition" if value != "default" => {
+                    return Err(format!("{key} is not supported"));
+                }
                 // The others choose among the servers of Consul, or how old an answer may be. This agent always answers with
                 // its present view.
                 _ => {}
@@ -96,17 +100,12 @@ impl ConsulQuery {
         if self.only_passing && entry.service.status != ServiceStatus::Running {
             return false;
         }
-        for (key, value) in &self.member_tags {
-            if entry.member.record.tags.get(key) != Some(value) {
-                return false;
-            }
-        }
-        if self.tags.is_empty() {
-            return true;
-        }
-        let present = tags(entry.service);
-        // Consul ignores the case, too.
-        self.tags.iter().all(|tag| present.iter().any(|one| one.eq_ignore_ascii_case(tag)))
+        self.includes_member(entry.member)
+            && self.tags.iter().all(|tag| has_tag(entry.service, tag))
+    }
+
+    pub(super) fn includes_member(&self, member: &Member) -> bool {
+        self.member_tags.iter().all(|(key, value)| member.record.tags.get(key) == Some(value))
     }
 }
 
@@ -129,7 +128,7 @@ fn parse_wait(text: &str) -> Result<Duration, String> {
 
 /// Reads a parameter that is also on without a value.
 fn parse_switch(text: &str) -> Result<bool, String> {
-    match text {
+    match text.to_ascii_lowercase().as_str() {
         "" | "1" | "true" => Ok(true),
         "0" | "false" => Ok(false),
         _ => Err(format!("invalid passing {text:?}: expected true or false")),

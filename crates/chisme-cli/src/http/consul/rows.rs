@@ -1,20 +1,22 @@
-//! The JSON of Consul's responses, as far as Prometheus and Traefik read it. The field names are Consul's.
+//! The JSON of Consul's responses, as far as discovery clients read it. The field names are Consul's.
 //!
 //! | Consul | here |
 //! |---|---|
 //! | datacenter | cluster |
 //! | node, with its metadata | member, with its tags |
 //! | service, with its metadata | service, with its metadata and version |
-//! | tag `key=value` of a service | the same metadata once more, because Traefik is configured by tags |
 //! | check: passing, or critical | status of a service: running, or any other |
 
 use std::collections::BTreeMap;
 
-use chisme::{Instance, Member, ServiceStatus};
+use chisme::{Instance, Member, MemberState, Service, ServiceStatus};
 use serde::Serialize;
+use serde_json::Value;
 
-use super::tags::{metadata, tags};
+use super::check_status::CheckStatus;
+use super::definition::{EXTRA_PREFIX, TAG_OVERRIDE_KEY, TAGGED_ADDRESSES_KEY};
 use crate::agent::registry::FAILURE_KEY;
+use crate::api::service_tags::tags;
 
 /// The response of `/v1/agent/self`.
 #[derive(Debug, Serialize)]
@@ -22,6 +24,11 @@ use crate::agent::registry::FAILURE_KEY;
 #[cfg_attr(test, derive(utoipa::ToSchema), schema(as = ConsulAgent))]
 pub(crate) struct AgentSelf {
     pub(super) config: AgentConfig,
+    pub(super) member: MemberRow,
+    /// The tags of the node.
+    pub(super) meta: BTreeMap<String, String>,
+    /// Only `consul.leader_addr`, the answer of `/v1/status/leader`.
+    pub(super) stats: BTreeMap<&'static str, BTreeMap<&'static str, String>>,
 }
 
 #[derive(Debug, Serialize)]
@@ -31,13 +38,29 @@ pub(super) struct AgentConfig {
     /// The name of the cluster.
     pub(super) datacenter: String,
     pub(super) node_name: String,
+    /// The version of Consul whose API the agent follows, not that of chisme.
+    pub(super) version: &'static str,
+}
+
+/// A row of `/v1/agent/members`.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "PascalCase")]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(as = ConsulMember))]
+pub(super) struct MemberRow {
+    name: String,
+    addr: String,
+    port: u16,
+    /// The tags of the member, and the name of the cluster as `dc`.
+    tags: BTreeMap<String, String>,
+    /// 1 if it is up, 3 if it has left, and 4 if it is down.
+    status: u8,
 }
 
 /// A member.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
 #[cfg_attr(test, derive(utoipa::ToSchema), schema(as = ConsulNode))]
-struct NodeRow {
+pub(super) struct NodeRow {
     /// Traefik finds the checks of a service by the ids of its node and service.
     #[serde(rename = "ID")]
     id: String,
@@ -52,13 +75,16 @@ struct NodeRow {
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
 #[cfg_attr(test, derive(utoipa::ToSchema), schema(as = ConsulService))]
-struct ServiceRow {
+pub(super) struct ServiceRow {
     #[serde(rename = "ID")]
     id: String,
     service: String,
     tags: Vec<String>,
     meta: BTreeMap<String, String>,
     address: String,
+    #[cfg_attr(test, schema(value_type = Object))]
+    tagged_addresses: BTreeMap<String, Value>,
+    enable_tag_override: bool,
     port: u16,
     weights: Weights,
 }
@@ -71,23 +97,25 @@ struct Weights {
     warning: u16,
 }
 
-/// The status of a service: a row of `/v1/health/state/any`, where Traefik waits for changes.
-#[derive(Debug, Serialize)]
+/// A check of a member or a service.
+#[derive(Clone, Debug, Default, Hash, Serialize)]
 #[serde(rename_all = "PascalCase")]
 #[cfg_attr(test, derive(utoipa::ToSchema), schema(as = ConsulCheck))]
 pub(super) struct CheckRow {
-    node: String,
+    pub(super) node: String,
     #[serde(rename = "CheckID")]
-    check_id: String,
-    name: &'static str,
+    pub(super) check_id: String,
+    pub(super) name: String,
     #[cfg_attr(test, schema(schema_with = check_status))]
-    status: &'static str,
+    pub(super) status: CheckStatus,
+    pub(super) notes: String,
     /// The status of the service, or why its health check fails.
-    output: String,
+    pub(super) output: String,
+    /// Empty for a check of a member.
     #[serde(rename = "ServiceID")]
-    service_id: String,
-    service_name: String,
-    service_tags: Vec<String>,
+    pub(super) service_id: String,
+    pub(super) service_name: String,
+    pub(super) service_tags: Vec<String>,
 }
 
 /// A row of `/v1/health/service`.
@@ -97,7 +125,7 @@ pub(super) struct CheckRow {
 pub(super) struct HealthRow {
     node: NodeRow,
     service: ServiceRow,
-    checks: [CheckRow; 1],
+    checks: Vec<CheckRow>,
 }
 
 /// A row of `/v1/catalog/service`.
@@ -119,7 +147,7 @@ pub(super) struct CatalogRow {
     #[serde(rename = "ServiceID")]
     service_id: String,
     service_name: String,
-    /// The metadata, as `key=value`.
+    /// Its tags, and its metadata for Traefik as `key=value`.
     service_tags: Vec<String>,
     /// The metadata and the version.
     service_meta: BTreeMap<String, String>,
@@ -128,12 +156,7 @@ pub(super) struct CatalogRow {
     service_weights: Weights,
 }
 
-/// A row of an answer, about one instance of a service.
-pub(super) trait Row: Serialize + 'static {
-    fn new(instance: &Instance, cluster: &str) -> Self;
-}
-
-/// Returns the address at which a member has its services, IPv4 first.
+/// Returns the first address of a member, IPv4 first.
 fn address(member: &Member) -> String {
     match member.service_ips().next() {
         Some(ip) => ip.to_string(),
@@ -142,7 +165,7 @@ fn address(member: &Member) -> String {
 }
 
 impl NodeRow {
-    fn new(member: &Member, cluster: &str) -> Self {
+    pub(super) fn new(member: &Member, cluster: &str) -> Self {
         let mut tagged_addresses = BTreeMap::new();
         for ip in member.service_ips() {
             let family = if ip.is_ipv4() { "lan_ipv4" } else { "lan_ipv6" };
@@ -159,52 +182,119 @@ impl NodeRow {
     }
 }
 
-impl ServiceRow {
-    fn new(instance: &Instance) -> Self {
-        let service = &instance.service;
+impl MemberRow {
+    pub(super) fn new(member: &Member, cluster: &str) -> Self {
+        let addr = member.endpoints.iter().next();
+        let mut tags = member.record.tags.clone();
+        tags.insert("dc".to_owned(), cluster.to_owned());
         Self {
-            // A member has one service of each name.
-            id: service.name.clone(),
+            name: member.name.to_string(),
+            addr: addr.map(|addr| addr.ip().to_string()).unwrap_or_default(),
+            port: addr.map_or(0, |addr| addr.port()),
+            tags,
+            status: match member.state {
+                MemberState::Alive | MemberState::Suspect => 1,
+                MemberState::Left => 3,
+                MemberState::Down => 4,
+            },
+        }
+    }
+}
+
+impl ServiceRow {
+    pub(super) fn new(instance: &Instance) -> Self {
+        let service = &instance.service;
+        let ip = instance.ips().first().map(ToString::to_string);
+        let tagged = service.metadata.get(TAGGED_ADDRESSES_KEY);
+        Self {
+            id: service.id.clone(),
             service: service.name.clone(),
             tags: tags(service),
             meta: metadata(service),
-            address: address(&instance.member),
+            address: ip.unwrap_or_else(|| service.address.clone()),
+            tagged_addresses: tagged
+                .and_then(|json| serde_json::from_str(json).ok())
+                .unwrap_or_default(),
+            enable_tag_override: service.metadata.contains_key(TAG_OVERRIDE_KEY),
             port: service.port,
             weights: Weights { passing: service.weight, warning: service.weight },
         }
     }
 }
 
-impl Row for CheckRow {
-    fn new(instance: &Instance, _cluster: &str) -> Self {
+/// Returns the metadata of a service with its version, and without the reason of a failure, which its check has.
+fn metadata(service: &Service) -> BTreeMap<String, String> {
+    let mut metadata = service.metadata.clone();
+    metadata.retain(|key, _| !key.starts_with(EXTRA_PREFIX));
+    if service.status != ServiceStatus::Running {
+        metadata.remove(FAILURE_KEY);
+    }
+    if !service.version.is_empty() {
+        metadata.entry("version".to_owned()).or_insert_with(|| service.version.clone());
+    }
+    metadata
+}
+
+impl CheckRow {
+    /// Returns the check `serfHealth`. A member that is down passes only while this agent is cut off, and serves its last view.
+    pub(super) fn of_member(member: &Member) -> Self {
+        let mut services = member.record.services.values();
+        let is_served = services.any(|service| service.status == ServiceStatus::Running);
+        let (status, output) = match member.state.is_up() {
+            true => (CheckStatus::Passing, "Agent alive and reachable"),
+            false if is_served => (CheckStatus::Passing, "Last known state: this agent is cut off"),
+            false => (CheckStatus::Critical, "Agent not live or unreachable"),
+        };
+        Self {
+            node: member.name.to_string(),
+            check_id: "serfHealth".to_owned(),
+            name: "Serf Health Status".to_owned(),
+            status,
+            output: output.to_owned(),
+            ..Self::default()
+        }
+    }
+
+    /// Returns a check with the status of an instance.
+    pub(super) fn of_instance(instance: &Instance) -> Self {
         let service = &instance.service;
         let is_running = service.status == ServiceStatus::Running;
         let failure = service.metadata.get(FAILURE_KEY).filter(|_| !is_running);
         Self {
             node: instance.member.name.to_string(),
-            check_id: format!("service:{}", service.name),
-            name: "status",
-            status: if is_running { "passing" } else { "critical" },
+            check_id: format!("service:{}", service.id),
+            name: "status".to_owned(),
+            status: if is_running { CheckStatus::Passing } else { CheckStatus::Critical },
+            notes: String::new(),
             output: failure.cloned().unwrap_or_else(|| service.status.to_string()),
-            service_id: service.name.clone(),
+            service_id: service.id.clone(),
             service_name: service.name.clone(),
             service_tags: tags(service),
         }
     }
+
+    /// Returns whether it is a check of this service, or of the whole node.
+    pub(super) fn applies_to(&self, service_id: &str) -> bool {
+        self.service_id.is_empty() || self.service_id == service_id
+    }
+
+    pub(super) fn is_critical(&self) -> bool {
+        self.status == CheckStatus::Critical
+    }
 }
 
-impl Row for HealthRow {
-    fn new(instance: &Instance, cluster: &str) -> Self {
+impl HealthRow {
+    pub(super) fn new(instance: &Instance, checks: Vec<CheckRow>, cluster: &str) -> Self {
         Self {
             node: NodeRow::new(&instance.member, cluster),
             service: ServiceRow::new(instance),
-            checks: [CheckRow::new(instance, cluster)],
+            checks,
         }
     }
 }
 
-impl Row for CatalogRow {
-    fn new(instance: &Instance, cluster: &str) -> Self {
+impl CatalogRow {
+    pub(super) fn new(instance: &Instance, cluster: &str) -> Self {
         let node = NodeRow::new(&instance.member, cluster);
         let service = ServiceRow::new(instance);
         Self {
@@ -229,5 +319,5 @@ impl Row for CatalogRow {
 fn check_status() -> utoipa::openapi::ObjectBuilder {
     utoipa::openapi::ObjectBuilder::new()
         .schema_type(utoipa::openapi::Type::String)
-        .enum_values(Some(["passing", "critical"]))
+        .enum_values(Some(["passing", "warning", "critical"]))
 }

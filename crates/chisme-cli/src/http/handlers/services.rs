@@ -7,11 +7,10 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use rand::seq::SliceRandom;
 
-use crate::agent::registry::ServiceError;
 use crate::api::health_check::{Check, CheckPlan};
 use crate::api::services::{Offer, Owner, StatusChange};
 use crate::http::access::Access;
-use crate::http::errors::{changed, invalid, problem};
+use crate::http::errors::{invalid, problem, service_changed};
 use crate::http::handler_state::HandlerState;
 use crate::http::json_body::JsonBody;
 use crate::http::json_list::{InstanceKey, list};
@@ -24,7 +23,9 @@ use crate::process::panics::{self, Panicked};
 /// The maximum length of the owner of a lease in bytes. The agent saves each owner for its next start.
 const MAX_OWNER_BYTES: usize = 256;
 
-/// The services of all members, in any status.
+/// The services of all members that are up, in any status.
+///
+/// This is the raw view of the node, for operators. It answers also while the agent is joining.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/services",
     responses((status = 200, description = "The instances", body = Vec<chisme::json::Instance>)),
@@ -38,18 +39,22 @@ pub(crate) async fn services(State(shared): State<HandlerState>) -> Response {
     list(&shared.agent.cluster, snapshot, keys, |snapshot, key| key.instance(snapshot))
 }
 
-/// The running instances of a service: that of this node first, then the others in random order, those on suspected members
-/// last.
+/// The running instances of a service: that of this node first, then the others in random order, those in doubt last.
+///
+/// While the agent is joining, the status is 503. While it is cut off, the answer has the instances that it knew last.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/instances/{name}",
     params(("name" = String, Path, description = "The name of the service. It may contain slashes.")),
-    responses((status = 200, description = "The instances", body = Vec<chisme::json::Instance>)),
+    responses((status = 200, description = "The instances", body = Vec<chisme::json::Instance>), Unavailable),
 ))]
 pub(crate) async fn instances(
     State(shared): State<HandlerState>,
     Path(name): Path<String>,
 ) -> Response {
-    let snapshot = shared.agent.cluster.snapshot();
+    let snapshot = match shared.agent.catalog.listing().and_then(|all| all.with_service(&name)) {
+        Ok(snapshot) => snapshot,
+        Err(unavailable) => return unavailable.into_response(),
+    };
     let mut instances = snapshot.instances(&name);
     // The same order as `Cluster::instances`, which would take another snapshot.
     instances.shuffle(&mut rand::rng());
@@ -71,7 +76,7 @@ pub(crate) async fn register(
     State(shared): State<HandlerState>,
     Path(name): Path<String>,
     Query(Owner { owner }): Query<Owner>,
-    JsonBody(offer): JsonBody<Offer>,
+    JsonBody(mut offer): JsonBody<Offer>,
 ) -> Response {
     if let Some(CheckPlan { target: Check::Command(_), .. }) = &offer.check
         && shared.access != Access::Owner
@@ -85,27 +90,21 @@ pub(crate) async fn register(
             "the owner is too long: at most {MAX_OWNER_BYTES} bytes are allowed"
         ));
     }
+    let id = offer.id.get_or_insert_with(|| name.clone()).clone();
+    offer.name.get_or_insert(name);
     // The registration is completed even if the client is gone before.
     let services = Arc::clone(&shared.agent.services);
-    let registration = async move { services.register(&name, offer, &owner).await };
+    let registration = async move { services.register(&id, offer, &owner).await };
     match tokio::spawn(panics::isolate_async(registration)).await {
         Ok(Ok(result)) => service_changed(result),
         _ => Panicked.into_response(),
     }
 }
 
-fn service_changed(result: Result<(), ServiceError>) -> Response {
-    match result {
-        Ok(()) => changed(Ok(())),
-        Err(ServiceError::Change(error)) => changed(Err(error)),
-        Err(error) => problem(StatusCode::CONFLICT, error.to_string()),
-    }
-}
-
 /// Change the status of a service, for example to draining.
 #[cfg_attr(test, utoipa::path(
     patch, path = "/v1/services/{name}",
-    params(("name" = String, Path, description = "The name of the service. It may contain slashes."), Owner),
+    params(("name" = String, Path, description = "The id of the service, which is its name by default. It may contain slashes."), Owner),
     request_body = StatusChange,
     responses(Done, Malformed, Forbidden, NotFound, Held, Invalid, Unavailable),
 ))]
@@ -124,7 +123,7 @@ pub(crate) async fn set_status(
 /// Deregister a service.
 #[cfg_attr(test, utoipa::path(
     delete, path = "/v1/services/{name}",
-    params(("name" = String, Path, description = "The name of the service. It may contain slashes."), Owner),
+    params(("name" = String, Path, description = "The id of the service, which is its name by default. It may contain slashes."), Owner),
     responses(Done, Forbidden, NotFound, Held, Unavailable),
 ))]
 pub(crate) async fn deregister(

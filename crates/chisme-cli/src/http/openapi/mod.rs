@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use utoipa::OpenApi;
 
-use super::consul::catalog;
+use super::consul::{agent, catalog, health};
 use super::handlers::{events, keys, members, messages, services, status, tags};
 use super::{prometheus_sd, router};
 use crate::api::problem::Problem;
@@ -22,7 +22,8 @@ use crate::api::problem::Problem;
         description = "Cluster members, services and health, for programs in any language.\n\n\
             The same paths are on the Unix socket of the agent, and on the address of `--http`. There, only GET requests \
             are allowed unless the agent runs with `--http-write true`. Later versions add paths and fields, and change \
-            none: ignore fields that you do not know.",
+            none: ignore fields that you do not know.\n\n\
+            The agent answers further paths of the Consul API, which its guide lists.",
     ),
     paths(
         status::page,
@@ -56,11 +57,11 @@ use crate::api::problem::Problem;
         keys::revoke_key,
         prometheus_sd::targets,
         prometheus_sd::targets_of_service,
-        catalog::agent,
+        agent::itself,
         catalog::service_names,
         catalog::service_instances,
-        catalog::service_health,
-        catalog::checks,
+        health::service,
+        health::any_state,
     ),
     components(schemas(Problem))
 )]

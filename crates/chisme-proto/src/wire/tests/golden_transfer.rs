@@ -31,6 +31,9 @@ fn is_valid(items: Vec<Item>) -> bool {
 fn record_content() {
     let tags = [("zone".to_owned(), "eu-1".to_owned())].into();
     let billing = Service::new("billing", 8080)
+        .id("b-1")
+        .address("db")
+        .tag("v")
         .version("2.3")
         .status(ServiceStatus::Draining)
         .weight(7)
@@ -43,10 +46,10 @@ fn record_content() {
     let mut longer = bytes.clone();
     longer.push(9);
     assert_eq!(record_from_bytes(&longer), Ok(record));
-    let status = bytes.iter().rposition(|&byte| byte == 2).expect("draining");
+    let status = bytes.windows(2).position(|pair| pair == [2, 7]).expect("draining, weight 7");
     longer[status] = 200;
     let read = record_from_bytes(&longer).expect("a record");
-    assert_eq!(read.services["billing"].status, ServiceStatus::Paused);
+    assert_eq!(read.services["b-1"].status, ServiceStatus::Paused);
 }
 
 #[test]

@@ -1,0 +1,41 @@
+//! What a tag selects. DNS and the Consul API both ask here.
+
+use chisme::Service;
+
+/// Traefik is configured by tags, so metadata with this prefix is listed among them as `key=value`.
+const TRAEFIK_PREFIX: &str = "traefik.";
+
+/// Returns the tags of a service, as the Consul API lists them.
+pub(crate) fn tags(service: &Service) -> Vec<String> {
+    let mut tags = service.tags.clone();
+    for (key, value) in &service.metadata {
+        if key.starts_with(TRAEFIK_PREFIX) {
+            tags.push(format!("{key}={value}"));
+        }
+    }
+    tags
+}
+
+/// Returns whether a tag selects a service: it is one of its tags in any case, or means its version.
+pub(crate) fn has_tag(service: &Service, tag: &str) -> bool {
+    is_version(&service.version, tag)
+        || tags(service).iter().any(|own| own.eq_ignore_ascii_case(tag))
+}
+
+/// Returns whether a tag means this version: `v2` and `2` mean 2 and 2.3.
+fn is_version(version: &str, tag: &str) -> bool {
+    let version = without_v(version);
+    let tag = without_v(tag);
+    if tag.is_empty() {
+        return false;
+    }
+    let Some((start, rest)) = version.split_at_checked(tag.len()) else { return false };
+    start.eq_ignore_ascii_case(tag) && (rest.is_empty() || rest.starts_with('.'))
+}
+
+fn without_v(version: &str) -> &str {
+    match version.strip_prefix(['v', 'V']) {
+        Some(number) if number.starts_with(|digit: char| digit.is_ascii_digit()) => number,
+        _ => version,
+    }
+}

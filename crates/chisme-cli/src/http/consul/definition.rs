@@ -1,0 +1,364 @@
+//! Reads Consul's service and check definitions, and translates them.
+//!
+//! Consul ignores the case of field names, and clients rely on that. A field that would change what a check means is refused
+//! if the agent cannot honour it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use chisme::Service;
+use chisme::json::parse_duration;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+
+use super::check_status::CheckStatus;
+use crate::api::duration;
+use crate::api::health_check::{Check, CheckPlan};
+
+/// Fields of a service that only Consul has travel in the metadata, under keys with this prefix.
+pub(super) const EXTRA_PREFIX: &str = "consul.";
+pub(super) const TAGGED_ADDRESSES_KEY: &str = "consul.TaggedAddresses";
+pub(super) const TAG_OVERRIDE_KEY: &str = "consul.EnableTagOverride";
+
+/// The address of a service that is published at the IPv4 address of its node.
+pub(super) const ANY_IPV4: &str = "0.0.0.0";
+
+/// Consul's timeout of a check without one of its own.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The maximum length of the id and the name of a check, and of its notes and output, in characters.
+const MAX_ID_CHARS: usize = 256;
+const MAX_TEXT_CHARS: usize = 1_024;
+
+/// The body of `/v1/agent/service/register`.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct ServiceDefinition {
+    name: String,
+    id: String,
+    address: String,
+    port: u16,
+    tags: Vec<String>,
+    meta: BTreeMap<String, String>,
+    weights: Weights,
+    #[serde(rename = "taggedaddresses")]
+    tagged_addresses: BTreeMap<String, Value>,
+    #[serde(rename = "enabletagoverride")]
+    enable_tag_override: bool,
+    check: Option<CheckDefinition>,
+    checks: Vec<CheckDefinition>,
+    kind: String,
+    connect: Option<Value>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Weights {
+    passing: Option<u16>,
+}
+
+/// The body of `/v1/agent/check/register`, or a check in a service definition.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct CheckDefinition {
+    #[serde(alias = "checkid")]
+    id: String,
+    name: String,
+    notes: String,
+    #[serde(rename = "serviceid")]
+    service_id: String,
+    status: Option<CheckStatus>,
+    ttl: Option<Value>,
+    http: String,
+    tcp: String,
+    grpc: String,
+    interval: Option<Value>,
+    timeout: Option<Value>,
+    #[serde(rename = "tlsskipverify")]
+    tls_skip_verify: bool,
+    #[serde(rename = "deregistercriticalserviceafter")]
+    deregister_after: Option<Value>,
+    #[serde(rename = "successbeforepassing")]
+    rise: u16,
+    #[serde(rename = "failuresbeforecritical")]
+    fall: u16,
+    method: String,
+    #[serde(flatten)]
+    others: BTreeMap<String, Value>,
+}
+
+/// The body of `/v1/agent/check/update`.
+#[derive(Deserialize)]
+pub(super) struct CheckUpdate {
+    pub(super) status: CheckStatus,
+    #[serde(default)]
+    pub(super) output: String,
+}
+
+/// A check as the agent runs and saves it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct RegisteredCheck {
+    pub(super) id: String,
+    pub(super) name: String,
+    pub(super) notes: String,
+    /// Empty for a check of the whole node.
+    pub(super) service_id: String,
+    pub(super) kind: CheckKind,
+    /// The agent deregisters the service if the check is critical for this time.
+    #[serde(with = "duration::optional")]
+    pub(super) deregister_after: Option<Duration>,
+    pub(super) status: CheckStatus,
+    pub(super) output: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum CheckKind {
+    /// The client reports the status, at least once in this time.
+    Ttl(#[serde(with = "duration")] Duration),
+    Probe(CheckPlan),
+    /// Critical until it is deregistered.
+    Maintenance,
+}
+
+/// Parses a request body.
+pub(super) fn parse<T: DeserializeOwned>(body: Value) -> Result<T, String> {
+    serde_json::from_value(normalize(body)).map_err(|error| format!("invalid request: {error}"))
+}
+
+/// Writes all field names in lower case without underscores, and drops the fields with Go's zero values.
+fn normalize(value: Value) -> Value {
+    let fields = match value {
+        Value::Array(items) => return items.into_iter().map(normalize).collect(),
+        Value::Object(fields) => fields,
+        other => return other,
+    };
+    let mut normalized = Map::new();
+    for (name, value) in fields {
+        let name = name.to_ascii_lowercase().replace('_', "");
+        let is_zero = [Value::Null, json!(""), json!(false), json!({}), json!([])].contains(&value);
+        if is_zero && name != "sidecarservice" {
+            continue;
+        }
+        // The keys of these belong to the user.
+        let is_user_map = matches!(name.as_str(), "meta" | "taggedaddresses");
+        normalized.insert(name, if is_user_map { value } else { normalize(value) });
+    }
+    Value::Object(normalized)
+}
+
+pub(super) fn shorten(text: &str) -> String {
+    text.chars().take(MAX_TEXT_CHARS).collect()
+}
+
+impl ServiceDefinition {
+    /// Returns the service and its checks.
+    pub(super) fn translate(self) -> Result<(Service, Vec<RegisteredCheck>), String> {
+        let uses_connect = self.connect.is_some_and(|connect| connect != json!({}));
+        if uses_connect || !self.kind.is_empty() {
+            return Err("Connect, proxies and gateways are not supported".to_owned());
+        }
+        let id = if self.id.is_empty() { &self.name } else { &self.id };
+        // Consul gives a service without an address one address of its node, which is the IPv4 address.
+        let address = if self.address.is_empty() { ANY_IPV4 } else { &self.address };
+        let weight = self.weights.passing.unwrap_or(1);
+        let mut service =
+            Service::new(&self.name, self.port).id(id).address(address).weight(weight);
+        service.tags = self.tags.into_iter().filter(|tag| !tag.is_empty()).collect();
+        service.metadata = self.meta;
+        if !self.tagged_addresses.is_empty() {
+            service =
+                service.metadata(TAGGED_ADDRESSES_KEY, &tagged_addresses(self.tagged_addresses));
+        }
+        if self.enable_tag_override {
+            service = service.metadata(TAG_OVERRIDE_KEY, "");
+        }
+
+        let mut definitions: Vec<CheckDefinition> =
+            self.check.into_iter().chain(self.checks).collect();
+        // Some clients always send a check, with nothing in it.
+        definitions.retain(|definition| !definition.is_blank());
+        let is_single = definitions.len() == 1;
+        let mut checks = Vec::new();
+        for (number, mut definition) in (1..).zip(definitions) {
+            if definition.id.is_empty() {
+                let suffix = if is_single { String::new() } else { format!(":{number}") };
+                definition.id = format!("service:{}{suffix}", service.id);
+            }
+            if definition.name.is_empty() {
+                definition.name = format!("Service '{}' check", service.name);
+            }
+            definition.service_id.clone_from(&service.id);
+            checks.push(definition.translate()?);
+        }
+        Ok((service, checks))
+    }
+}
+
+fn tagged_addresses(addresses: BTreeMap<String, Value>) -> String {
+    let mut written = Map::new();
+    for (tag, address) in addresses {
+        let address = normalize(address);
+        written.insert(tag, json!({ "Address": address["address"], "Port": address["port"] }));
+    }
+    Value::Object(written).to_string()
+}
+
+impl CheckDefinition {
+    /// The fields that select a kind of check which the agent lacks, or that change the request of a check.
+    const UNSUPPORTED: [&str; 12] = [
+        "dockercontainerid",
+        "aliasnode",
+        "aliasservice",
+        "h2ping",
+        "udp",
+        "osservice",
+        "header",
+        "body",
+        "tlsservername",
+        "grpcusetls",
+        "tcpusetls",
+        "shell",
+    ];
+    const SCRIPT: [&str; 3] = ["args", "scriptargs", "script"];
+
+    pub(super) fn translate(self) -> Result<RegisteredCheck, String> {
+        let kind = self.kind()?;
+        let id = if self.id.is_empty() { &self.name } else { &self.id };
+        if !(1..=MAX_ID_CHARS).contains(&id.chars().count()) {
+            return Err(format!(
+                "a check needs an ID or a Name of at most {MAX_ID_CHARS} characters"
+            ));
+        }
+        Ok(RegisteredCheck {
+            id: id.clone(),
+            name: self.name.chars().take(MAX_ID_CHARS).collect(),
+            notes: shorten(&self.notes),
+            kind,
+            deregister_after: time(
+                "DeregisterCriticalServiceAfter",
+                self.deregister_after.as_ref(),
+            )?,
+            service_id: self.service_id,
+            status: self.status.unwrap_or_default(),
+            output: String::new(),
+        })
+    }
+
+    fn is_blank(&self) -> bool {
+        let mut fields = Self::UNSUPPORTED.iter().chain(&Self::SCRIPT);
+        !self.has_target()
+            && self.ttl.is_none()
+            && !fields.any(|field| self.others.contains_key(*field))
+    }
+
+    fn has_target(&self) -> bool {
+        [&self.http, &self.tcp, &self.grpc].iter().any(|target| !target.is_empty())
+    }
+
+    fn kind(&self) -> Result<CheckKind, String> {
+        if Self::SCRIPT.iter().any(|field| self.others.contains_key(*field)) {
+            return Err("script checks are not supported here: use `--check exec:COMMAND` of the program chisme".to_owned());
+        }
+        if let Some(field) =
+            Self::UNSUPPORTED.iter().find(|field| self.others.contains_key(**field))
+        {
+            return Err(format!("the field {field:?} of a check is not supported"));
+        }
+        if !self.method.is_empty() && !self.method.eq_ignore_ascii_case("GET") {
+            return Err(format!(
+                "the method {:?} of a check is not supported: use GET",
+                self.method
+            ));
+        }
+        if let Some(ttl) = time("TTL", self.ttl.as_ref())? {
+            if self.has_target() {
+                return Err("a check has either a TTL or a target".to_owned());
+            }
+            return Ok(CheckKind::Ttl(ttl));
+        }
+        let mut plan = CheckPlan::from(self.target()?);
+        let interval =
+            time("Interval", self.interval.as_ref())?.ok_or("a check needs an Interval")?;
+        let timeout = time("Timeout", self.timeout.as_ref())?.unwrap_or(DEFAULT_TIMEOUT);
+        // Consul's interval is the time between two starts. Ours includes the timeout.
+        plan.interval = interval.saturating_add(timeout.min(interval));
+        plan.timeout = Some(timeout);
+        plan.tls_skip_verify = self.tls_skip_verify;
+        plan.rise = self.rise.try_into().unwrap_or(plan.rise);
+        plan.fall = self.fall.try_into().unwrap_or(plan.fall);
+        Ok(CheckKind::Probe(plan))
+    }
+
+    fn target(&self) -> Result<Check, String> {
+        let text = if !self.tcp.is_empty() {
+            format!("tcp://{}", self.tcp)
+        } else if !self.grpc.is_empty() {
+            format!("grpc://{}", self.grpc)
+        } else if self.http.starts_with("http://") || self.http.starts_with("https://") {
+            self.http.clone()
+        } else {
+            return Err(
+                "a check needs TTL, TCP, GRPC, or HTTP with an http or https URL".to_owned()
+            );
+        };
+        // Go takes a missing host for this host.
+        text.replacen("://:", "://localhost:", 1)
+            .parse::<Check>()
+            .map_err(|error| error.to_string())
+    }
+}
+
+/// Reads a duration as Go writes it: text such as `1m30s`, or nanoseconds. Zero counts as missing.
+fn time(field: &str, value: Option<&Value>) -> Result<Option<Duration>, String> {
+    let Some(value) = value else { return Ok(None) };
+    let parsed = match value {
+        Value::String(text) => parse_duration(text).ok(),
+        other => other.as_u64().map(Duration::from_nanos),
+    };
+    let time =
+        parsed.ok_or_else(|| format!("invalid {field} {value}: expected a time such as 10s"))?;
+    Ok(Some(time).filter(|time| !time.is_zero()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn translate(body: Value) -> Result<(Service, Vec<RegisteredCheck>), String> {
+        parse::<ServiceDefinition>(body)?.translate()
+    }
+
+    #[test]
+    fn field_names_may_have_any_case_and_zero_values() {
+        let (service, checks) = translate(json!({
+            "ID": "web-1", "name": "web", "PORT": 80, "Tags": null, "Meta": {"Zone_A": "x"}, "Kind": "",
+            "Check": {"TTL": "", "HTTP": "http://a/", "interval": "1s", "Header": {}, "Method": "GET"},
+            "checks": [{"ttl": 5_000_000_000_u64, "CheckID": "beat"}, {"Notes": "blank"}],
+        }))
+        .expect("valid");
+        assert_eq!(
+            service,
+            Service::new("web", 80).id("web-1").address("0.0.0.0").metadata("Zone_A", "x")
+        );
+        assert_eq!([&checks[0].id, &checks[1].id], ["service:web-1:1", "beat"]);
+        assert_eq!(checks[1].kind, CheckKind::Ttl(Duration::from_secs(5)));
+    }
+
+    #[test]
+    fn what_the_agent_cannot_honour_is_refused() {
+        for (check, why) in [
+            (json!({"Args": ["/bin/true"], "Interval": "1s"}), "script checks"),
+            (json!({"HTTP": "exec:true", "Interval": "1s"}), "http or https URL"),
+            (json!({"HTTP": "http://a/", "Interval": "1s", "Method": "POST"}), "use GET"),
+            (json!({"HTTP": "http://a/", "Interval": "1s", "Header": {"a": ["b"]}}), "header"),
+            (json!({"HTTP": "http://a/"}), "needs an Interval"),
+            (json!({"TTL": "soon"}), "invalid TTL"),
+        ] {
+            let error = translate(json!({"Name": "web", "Check": check})).expect_err(why);
+            assert!(error.contains(why), "{error}");
+        }
+        let error = translate(json!({"Name": "web", "Connect": {"SidecarService": {}}}));
+        assert!(error.expect_err("a mesh").contains("not supported"));
+    }
+}

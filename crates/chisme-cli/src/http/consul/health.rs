@@ -1,0 +1,178 @@
+//! The handlers of `/v1/health`.
+//!
+//! Each member has the check `serfHealth`, and each instance one check with its status. Only the agent at which a client has
+//! registered checks lists them one by one.
+
+use std::sync::Arc;
+
+use axum::extract::Path;
+use axum::http::StatusCode;
+use axum::response::Response;
+use chisme::{Instance, Member, Snapshot};
+
+use super::blocking_query::{index_of, wait_for_change, with_index};
+use super::check_status::CheckStatus;
+use super::parameters::ConsulQuery;
+use super::rows::{CheckRow, HealthRow};
+use super::state::ConsulState;
+use crate::agent::catalog;
+use crate::http::errors::problem;
+use crate::http::json_list::{InstanceKey, list};
+#[cfg(test)]
+use crate::http::openapi::responses::{BadQuery, Unavailable};
+use crate::http::service_entries::keys;
+
+type Answer = Result<Response, catalog::Unavailable>;
+
+/// Which checks a request asks for.
+#[derive(Clone, Default)]
+struct Selection {
+    service: Option<String>,
+    node: Option<String>,
+    status: Option<CheckStatus>,
+}
+
+/// The position of a check in a snapshot, or among the registered checks.
+#[derive(Clone, Copy)]
+enum CheckKey {
+    Member(usize),
+    Instance(InstanceKey),
+    Registered(usize),
+}
+
+/// As in Consul: the instances of a service with their checks.
+///
+/// Running instances pass, all others are critical. So are those of a member that is down.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/v1/health/service/{name}",
+    params(("name" = String, Path, description = "The name of the service. It may contain slashes."), ConsulQuery),
+    responses((status = 200, description = "The instances", body = Vec<HealthRow>), BadQuery, Unavailable),
+))]
+pub(crate) async fn service(
+    shared: ConsulState,
+    Path(name): Path<String>,
+    query: ConsulQuery,
+) -> Answer {
+    let changed = wait_for_change(&shared.agent, &query, Some(&name), |snapshot| {
+        index_of(&query.select(snapshot, Some(&name)))
+    });
+    let (index, snapshot) = changed.await?;
+    let keys = keys(&query.select(&snapshot, Some(&name)));
+    let registered = shared.consul_checks.rows();
+    let cluster_name = shared.agent.cluster_name.clone();
+    let rows = list(&shared.agent.cluster, snapshot, keys, move |snapshot, key| {
+        let instance = key.instance(snapshot)?;
+        Some(HealthRow::new(&instance, checks_of(&instance, &registered), &cluster_name))
+    });
+    Ok(with_index(index, rows))
+}
+
+/// As in Consul: the checks of all members and services.
+#[cfg_attr(test, utoipa::path(
+    get, path = "/v1/health/state/any",
+    params(ConsulQuery),
+    responses((status = 200, description = "The checks", body = Vec<CheckRow>), BadQuery, Unavailable),
+))]
+pub(crate) async fn any_state(shared: ConsulState, query: ConsulQuery) -> Answer {
+    answer(&shared, query, Selection::default()).await
+}
+
+pub(crate) async fn state(
+    shared: ConsulState,
+    Path(state): Path<String>,
+    query: ConsulQuery,
+) -> Answer {
+    let Some(status) = CheckStatus::parse(&state) else {
+        let error = format!("unknown state {state:?}: expected any, passing, warning or critical");
+        return Ok(problem(StatusCode::BAD_REQUEST, error));
+    };
+    answer(&shared, query, Selection { status: Some(status), ..Selection::default() }).await
+}
+
+pub(crate) async fn checks(
+    shared: ConsulState,
+    Path(name): Path<String>,
+    query: ConsulQuery,
+) -> Answer {
+    answer(&shared, query, Selection { service: Some(name), ..Selection::default() }).await
+}
+
+pub(crate) async fn node(
+    shared: ConsulState,
+    Path(name): Path<String>,
+    query: ConsulQuery,
+) -> Answer {
+    answer(&shared, query, Selection { node: Some(name), ..Selection::default() }).await
+}
+
+async fn answer(shared: &ConsulState, query: ConsulQuery, selection: Selection) -> Answer {
+    let name = selection.service.as_deref();
+    // Traefik waits here for any change of an instance, so the index covers more than the checks.
+    let changed = wait_for_change(&shared.agent, &query, name, |snapshot| {
+        let members: Vec<&str> = snapshot.members().iter().map(|one| one.name.as_str()).collect();
+        index_of(&(query.select(snapshot, name), members, shared.consul_checks.rows()))
+    });
+    let (index, snapshot) = changed.await?;
+    let registered = shared.consul_checks.rows();
+    let keys = check_keys(&snapshot, &query, name, &registered);
+    let rows = list(&shared.agent.cluster, snapshot, keys, move |snapshot, key| {
+        let row = match key {
+            CheckKey::Member(place) => CheckRow::of_member(&snapshot.members()[place]),
+            CheckKey::Instance(key) => CheckRow::of_instance(&key.instance(snapshot)?),
+            CheckKey::Registered(place) => registered[place].clone(),
+        };
+        selection.includes(&row).then_some(row)
+    });
+    Ok(with_index(index, rows))
+}
+
+fn check_keys(
+    snapshot: &Snapshot,
+    query: &ConsulQuery,
+    service: Option<&str>,
+    registered: &Arc<[CheckRow]>,
+) -> Vec<CheckKey> {
+    let mut keys = Vec::new();
+    for (place, member) in snapshot.members().iter().enumerate() {
+        if service.is_none() && query.includes_member(member) {
+            keys.push(CheckKey::Member(place));
+        }
+    }
+    for entry in query.select(snapshot, service) {
+        if !has_own_checks(entry.member, &entry.service.id, registered) {
+            keys.push(CheckKey::Instance(entry.key));
+        }
+    }
+    if query.includes_member(snapshot.local()) {
+        keys.extend((0..registered.len()).map(CheckKey::Registered));
+    }
+    keys
+}
+
+/// Returns the checks of an instance and of its member. Together they are as bad as the status of the instance.
+fn checks_of(instance: &Instance, registered: &[CheckRow]) -> Vec<CheckRow> {
+    let Instance { member, service } = instance;
+    let mut rows = vec![CheckRow::of_member(member)];
+    if member.is_local {
+        let own = registered.iter().filter(|row| row.applies_to(&service.id));
+        rows.extend(own.cloned());
+    }
+    let status = CheckRow::of_instance(instance);
+    let is_unexplained = status.is_critical() && !rows.iter().any(CheckRow::is_critical);
+    if is_unexplained || !has_own_checks(member, &service.id, registered) {
+        rows.push(status);
+    }
+    rows
+}
+
+fn has_own_checks(member: &Member, service_id: &str, registered: &[CheckRow]) -> bool {
+    member.is_local && registered.iter().any(|row| row.service_id == service_id)
+}
+
+impl Selection {
+    fn includes(&self, row: &CheckRow) -> bool {
+        self.status.is_none_or(|status| row.status == status)
+            && self.node.as_ref().is_none_or(|node| row.node == *node)
+            && self.service.as_ref().is_none_or(|name| row.service_name.eq_ignore_ascii_case(name))
+    }
+}

@@ -1,0 +1,34 @@
+//! Recognizes the parts of the Consul API that the agent lacks. They get status 501, because clients take 404 for an empty result.
+
+/// The first segments of Consul's paths, and what a user can do instead.
+const GROUPS: [(&[&str], &str); 5] = [
+    (&["kv", "txn"], "chisme has no key-value store"),
+    (&["session"], "chisme has no sessions or locks"),
+    (&["acl"], "chisme has no ACLs"),
+    (
+        &["connect", "config", "discovery-chain", "peering", "peerings"],
+        "chisme has no service mesh",
+    ),
+    (
+        &[
+            "agent",
+            "catalog",
+            "health",
+            "status",
+            "coordinate",
+            "event",
+            "operator",
+            "query",
+            "snapshot",
+            "internal",
+        ],
+        "services register under /v1/agent/service, and the guide lists all supported paths",
+    ),
+];
+
+/// Returns the error for a path that no handler has, if it belongs to Consul.
+pub(in crate::http) fn explain(path: &str) -> Option<String> {
+    let group = path.strip_prefix("/v1/")?.split('/').next()?;
+    let (_, why) = GROUPS.iter().find(|(groups, _)| groups.contains(&group))?;
+    Some(format!("this part of the Consul API is not supported: {why}"))
+}

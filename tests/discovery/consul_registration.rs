@@ -1,0 +1,129 @@
+//! Clients of Consul register services and checks.
+
+use std::net::TcpListener;
+
+use serde_json::{Value, json};
+
+use super::fixtures::{AgentFixture, health};
+use crate::harness::http::Api;
+use crate::harness::http_agent::agent;
+use crate::harness::{Loopback, until};
+
+#[track_caller]
+fn put(api: &Api, path: &str, body: &Value) {
+    let answer = api.send("PUT", &format!("/v1/agent/{path}"), "", &body.to_string());
+    assert_eq!((answer.status, answer.body.as_str()), (200, ""), "{path}");
+}
+
+#[track_caller]
+fn expect_passing(api: &Api, passes: bool) {
+    until(&format!("passing is {passes}"), || health(api, "web") == [("web-1".to_owned(), passes)]);
+}
+
+fn web(check: &Value) -> Value {
+    json!({ "ID": "web-1", "Name": "web", "Port": 80, "Tags": ["blue"], "Check": check })
+}
+
+#[test]
+fn other_agents_follow_ttl_checks_and_maintenance() {
+    let loopback = Loopback::new();
+    let (_reader, reader) = agent(&loopback, 1, &[]);
+    let (_owner, owner) = agent(&loopback, 2, &["--http-write", "true"]);
+    put(&owner, "service/register", &web(&json!({ "TTL": "10m" })));
+    expect_passing(&reader, false);
+    assert_eq!(owner.get("/v1/agent/services").json()["web-1"]["Tags"], json!(["blue"]));
+
+    for (path, passes) in [
+        ("check/pass/service:web-1", true),
+        ("service/maintenance/web-1?enable=true", false),
+        ("service/maintenance/web-1?enable=false", true),
+        ("maintenance?enable=true", false),
+        ("maintenance?enable=false", true),
+        ("check/fail/service:web-1", false),
+    ] {
+        put(&owner, path, &Value::Null);
+        expect_passing(&reader, passes);
+    }
+    put(&owner, "service/deregister/web-1", &Value::Null);
+    until("it is gone", || health(&reader, "web").is_empty());
+    assert_eq!(owner.get("/v1/agent/checks").json(), json!({}));
+}
+
+#[test]
+fn service_fails_when_its_ttl_runs_out() {
+    let place = AgentFixture::new();
+    let _agent = place.start(&[]);
+    let api = Api::of(place.path());
+    put(&api, "service/register", &web(&json!({ "TTL": "1s", "Status": "passing" })));
+    expect_passing(&api, false);
+}
+
+#[test]
+fn checks_survive_a_crash_of_the_agent() {
+    let place = AgentFixture::new();
+    let mut agent = place.start(&[]);
+    let listener = TcpListener::bind((place.loopback.ip(1), 0)).expect("a free port");
+    let check = json!({ "TCP": listener.local_addr().expect("bound"), "Interval": "200ms" });
+    put(&Api::of(place.path()), "service/register", &web(&check));
+    expect_passing(&Api::of(place.path()), true);
+
+    agent.crash();
+    let _agent = place.start(&[]);
+    expect_passing(&Api::of(place.path()), true);
+    drop(listener);
+    expect_passing(&Api::of(place.path()), false);
+}
+
+#[test]
+fn writes_and_scripts_are_refused_where_they_are_not_allowed() {
+    let loopback = Loopback::new();
+    let (_first, read_only) = agent(&loopback, 1, &[]);
+    let (_second, writable) = agent(&loopback, 2, &["--http-write", "true"]);
+    let path = "/v1/agent/service/register";
+    assert_eq!(read_only.send("PUT", path, "", &web(&Value::Null).to_string()).status, 403);
+    let script = web(&json!({ "Args": ["true"], "Interval": "1s" }));
+    assert_eq!(writable.send("PUT", path, "", &script.to_string()).status, 400);
+    assert_eq!(writable.get("/v1/agent/services").json(), json!({}));
+}
+
+#[test]
+fn missing_parts_of_consul_do_not_look_empty() {
+    let loopback = Loopback::new();
+    let (_agent, api) = agent(&loopback, 1, &[]);
+    for path in ["kv/a", "session/list", "acl/tokens", "connect/intentions", "query"] {
+        let answer = api.get(&format!("/v1/{path}"));
+        assert_eq!(answer.status, 501, "{path}");
+        assert!(answer.body.contains("not supported"), "{answer:?}");
+    }
+}
+
+#[test]
+fn checks_take_services_out_and_never_put_them_in() {
+    let place = AgentFixture::new();
+    let mut agent = place.start(&[]);
+    let api = Api::of(place.path());
+    agent
+        .run(&["services", "register", "db", "--port", "1", "--status", "paused"])
+        .expect_success();
+    put(&api, "maintenance?enable=true", &Value::Null);
+    agent.run(&["services", "register", "web", "--port", "2"]).expect_success();
+    assert_eq!(place.services(), ["db paused", "web paused"]);
+
+    agent.crash();
+    let _agent = place.start(&[]);
+    assert_eq!(place.services(), ["db paused", "web paused"]);
+    put(&api, "maintenance?enable=false", &Value::Null);
+    assert_eq!(place.services(), ["db paused", "web running"]);
+}
+
+#[test]
+fn checks_end_with_their_service() {
+    let place = AgentFixture::new();
+    let agent = place.start(&[]);
+    let api = Api::of(place.path());
+    put(&api, "service/register", &web(&json!({ "TTL": "10m" })));
+    agent.run(&["services", "deregister", "web-1"]).expect_success();
+    agent.run(&["services", "register", "web", "--id", "web-1", "--port", "80"]).expect_success();
+    assert_eq!(api.send("PUT", "/v1/agent/check/fail/service:web-1", "", "").status, 404);
+    assert_eq!(place.services(), ["web running"]);
+}

@@ -1,0 +1,110 @@
+//! What a proxy hears from an agent that is joining or cut off, and after a member has crashed.
+
+use serde_json::json;
+
+use super::fixtures::{health, put, resolve};
+use crate::harness::http::Api;
+use crate::harness::http_agent::agent;
+use crate::harness::{Agent, Loopback, Spec, needs, until};
+
+/// Starts three agents. The first one has DNS and the flags in `more`, and the others offer `web` with their names as ids.
+fn cluster(loopback: &Loopback, more: &[&str]) -> (Vec<Agent>, Api) {
+    let dns = format!("{}:8600", loopback.ip(1));
+    let (first, api) = agent(loopback, 1, &[&["--dns", &dns], more].concat());
+    let mut agents = vec![first];
+    for number in [2, 3] {
+        let (other, _) = agent(loopback, number, &[]);
+        put(&other, &format!("/v1/services/n{number}"), &json!({ "name": "web", "port": 80 }));
+        agents.push(other);
+    }
+    until("both instances pass", || health(&api, "web") == instances(true, true));
+    (agents, api)
+}
+
+fn instances(n2_passes: bool, n3_passes: bool) -> [(String, bool); 2] {
+    [("n2".to_owned(), n2_passes), ("n3".to_owned(), n3_passes)]
+}
+
+#[test]
+fn joining_agent_answers_with_errors() {
+    if needs::tool("dig").is_none() {
+        return;
+    }
+    let loopback = Loopback::new();
+    let (dns, http) = (format!("{}:8600", loopback.ip(2)), format!("{}:4780", loopback.ip(2)));
+    let spec = Spec::named("n2").bind(&loopback.at(2)).seeds(&[&loopback.at(1)]);
+    let _joining =
+        spec.args(&["--require-seeds", "true", "--dns", &dns, "--http", &http]).start_ready();
+    let api = Api::Tcp(http);
+
+    assert_eq!(resolve(loopback.ip(2), "web.service", "A").0, "SERVFAIL");
+    for path in [
+        "/v1/health/service/web",
+        "/v1/health/state/any",
+        "/v1/catalog/services",
+        "/v1/catalog/service/web",
+        "/v1/instances/web",
+        "/v1/prometheus",
+    ] {
+        let answer = api.get(path);
+        assert_eq!(answer.status, 503, "{path}: {answer:?}");
+    }
+    assert_eq!(api.get("/v1/status/leader").json(), "");
+
+    let _seed = agent(&loopback, 1, &[]);
+    until("the agent knows that there is no such service", || {
+        api.get("/v1/health/service/web").body == "[]"
+            && resolve(loopback.ip(2), "web.service", "A").0 == "NXDOMAIN"
+    });
+}
+
+#[test]
+fn cut_off_agent_serves_its_last_view() {
+    if needs::tool("dig").is_none() {
+        return;
+    }
+    let loopback = Loopback::new();
+    let (agents, api) = cluster(&loopback, &[]);
+    agents[1].freeze();
+    agents[2].freeze();
+    until("both are down", || {
+        assert_eq!(health(&api, "web?passing").len(), 2, "an instance was dropped");
+        agents[0].view().len() == 1
+    });
+    assert_eq!(agents[0].status()["health"]["state"], "cut_off");
+    assert_eq!(health(&api, "web?passing"), instances(true, true));
+    let both = [2, 3].map(|number| loopback.ip(number).to_string());
+    assert_eq!(resolve(loopback.ip(1), "web.service", "A").1, both);
+}
+
+#[test]
+fn last_view_ends_with_the_stale_timeout() {
+    let loopback = Loopback::new();
+    let (agents, api) = cluster(&loopback, &["--stale-timeout", "1s"]);
+    agents[1].freeze();
+    agents[2].freeze();
+    until("both are critical", || health(&api, "web") == instances(false, false));
+}
+
+#[test]
+fn instances_of_a_crashed_member_stay_listed_as_critical() {
+    let loopback = Loopback::new();
+    let (mut agents, api) = cluster(&loopback, &[]);
+    agents[2].crash();
+    agents[0].expect("down", &agents[2].name);
+    until("it is critical", || health(&api, "web") == instances(true, false));
+    assert_eq!(health(&api, "web?passing"), [("n2".to_owned(), true)]);
+    let targets = api.get("/v1/prometheus/web").body;
+    assert!(targets.contains(&format!("{}:80", loopback.ip(3))), "{targets}");
+
+    agents[0].run(&["forget", &agents[2].name]).expect_success();
+    until("it is gone", || health(&api, "web").len() == 1);
+}
+
+#[test]
+fn critical_instances_end_with_the_down_retention() {
+    let loopback = Loopback::new();
+    let (mut agents, api) = cluster(&loopback, &["--down-retention", "1s"]);
+    agents[2].crash();
+    until("it is gone", || health(&api, "web") == [("n2".to_owned(), true)]);
+}

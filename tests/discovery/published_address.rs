@@ -1,0 +1,92 @@
+//! A health check tests the address that clients get, with the protocol and the timeout that the user has asked for.
+
+use std::process::Command;
+
+use serde_json::Value;
+
+use super::fixtures::AgentFixture;
+use crate::harness::wait::until_some;
+use crate::harness::{Agent, Host, Net, Program, Run, Spec, needs, until};
+
+/// Returns the only row of `chisme services --json`, once `condition` holds for it.
+#[track_caller]
+fn row_when(agent: &Agent, what: &str, condition: impl Fn(&Value) -> bool) -> Value {
+    until_some(what, || {
+        let rows: Value = serde_json::from_str(&agent.run(&["services", "--json"]).stdout).ok()?;
+        Some(rows[0].clone()).filter(&condition)
+    })
+}
+
+fn web_server(host: &Host, bind: &str) -> Program {
+    Program::start(host.command("python3").args(["-m", "http.server", "--bind", bind, "9002"]))
+}
+
+#[test]
+fn service_is_published_only_where_it_listens() {
+    let Some(net) = Net::build(1) else { return };
+    let host = net.host(1);
+    let agent = Spec::named("n1").on(host).no_seeds().start_ready();
+    let on_loopback = web_server(host, "127.0.0.1");
+    let check = "http://127.0.0.1:9002/";
+    agent
+        .run(&["services", "register", "web", "--port", "9002", "--check", check])
+        .expect_success();
+    let row = row_when(&agent, "the reason is shown", |row| row.to_string().contains("0.0.0.0"));
+    assert_eq!(row["service"]["status"], "failing");
+
+    drop(on_loopback);
+    let _on_ipv4 = web_server(host, "0.0.0.0");
+    let row = row_when(&agent, "it runs", |row| row["service"]["status"] == "running");
+    assert_eq!(row["addrs"], serde_json::json!([format!("{}:9002", host.ip())]));
+}
+
+/// Answers over TLS after 1.5 s, which is longer than the default timeout. The arguments are a directory and an address.
+const SLOW_HTTPS_SERVER: &str = "
+import http.server, ssl, sys, time
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        time.sleep(1.5)
+        self.send_response(200)
+        self.end_headers()
+context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+context.load_cert_chain(sys.argv[1] + '/cert.pem', sys.argv[1] + '/key.pem')
+server = http.server.ThreadingHTTPServer((sys.argv[2], 8443), Handler)
+server.socket = context.wrap_socket(server.socket, server_side=True)
+print('listening', flush=True)
+server.serve_forever()
+";
+
+#[test]
+fn https_check_verifies_the_certificate_and_honours_its_timeout() {
+    let Some(openssl) = needs::tool("openssl") else { return };
+    let place = AgentFixture::new();
+    let ip = place.loopback.ip(1).to_string();
+    let dir = tempfile::tempdir().expect("made");
+    let arguments = format!(
+        "req -x509 -newkey ed25519 -nodes -keyout key.pem -out cert.pem -subj /CN=web \
+         -addext subjectAltName=IP:{ip} -addext basicConstraints=CA:FALSE"
+    );
+    Run::of(Command::new(openssl).args(arguments.split(' ')).current_dir(&dir)).expect_success();
+    let mut python = Command::new("python3");
+    let server = Program::start(python.args(["-c", SLOW_HTTPS_SERVER]).arg(dir.path()).arg(&ip));
+    server.expect("listening");
+    let register = |agent: &Agent, more: &str| {
+        let command = format!(
+            "services register web --port 8443 --check https://{ip}:8443/ --check-timeout 20s {more}"
+        );
+        agent.run(&command.split_whitespace().collect::<Vec<_>>()).expect_success();
+    };
+
+    let mut agent = place.start(&[]);
+    register(&agent, "");
+    row_when(&agent, "it is refused", |row| row.to_string().contains("certificate"));
+    register(&agent, "--tls-skip-verify");
+    until("it runs", || place.has(&["web running"]));
+    agent.leave();
+
+    let roots = dir.path().join("cert.pem");
+    let spec = Spec::named("n2").bind(&place.loopback.at(1)).no_seeds();
+    let trusting = spec.env("SSL_CERT_FILE", roots.to_str().expect("text")).start_ready();
+    register(&trusting, "");
+    row_when(&trusting, "it runs", |row| row["service"]["status"] == "running");
+}
