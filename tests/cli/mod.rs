@@ -3,6 +3,7 @@
 mod closed_output;
 mod demo;
 mod help;
+mod leader;
 mod members_and_events;
 mod status;
 mod usage_errors;

@@ -150,7 +150,7 @@ fn end_of_a_pod_refuses_no_request() {
     let api = Api::of(other.dir());
     // Returns whether there was an instance. Each of them must answer.
     let call = || {
-        let found = !api.get("/v1/instances/billing").json().as_array().expect("a list").is_empty();
+        let found = api.get("/v1/instances/billing").json().get(0).is_some();
         assert!(!found || answers(19066), "a request was refused");
         found
     };

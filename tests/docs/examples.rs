@@ -123,10 +123,10 @@ fn http_service_redirects_to_owner() {
 fn shards_and_customers_are_divided() {
     let _port = default_port();
     let shards = example("shard_owner", &["a@127.0.0.1", FIRST]);
-    shards.expect("1 nodes: 64 shards and 0 copies here");
     let other = example("shard_owner", &["b@127.0.0.1", FIRST]);
-    other.expect("2 nodes:");
-    shards.expect("2 nodes:");
+    let owned =
+        |node: &Program| -> Option<u32> { node.lines().last()?.split(' ').next()?.parse().ok() };
+    until_some("they own 64 shards", || (owned(&shards)? + owned(&other)? == 64).then_some(()));
     drop((other, shards));
 
     let billing = example("billing", &["a@127.0.0.1", "8001", FIRST]);

@@ -11,7 +11,8 @@ use clap::FromArgMatches;
 use crate::api::messages::PublishRequest;
 use crate::api::services::StatusChange;
 use crate::client::commands::{
-    connect, events, keys, members, messages, ping, run, services, status, tags, wait, watch,
+    connect, events, keys, leaders, members, messages, ping, run, services, status, tags, wait,
+    watch,
 };
 use crate::client::connection::find_agent;
 use crate::client::exit_status::changed;
@@ -20,7 +21,8 @@ use crate::config::flags::{self, Cli, Command, KeysCommand, ServicesCommand, Tag
 use crate::config::settings::origin::Sources;
 use crate::daemon::{check_config, start};
 use crate::demo;
-use crate::process::{pid1, supervisor};
+use crate::process::pid1;
+use crate::process::supervisor::{self, Program};
 
 /// Runs the program with the arguments of this process.
 pub fn main() -> ExitCode {
@@ -47,11 +49,12 @@ fn dispatch(command: Command, target: &Target, words: &[OsString]) -> anyhow::Re
         Command::Agent(_) => start::run(words),
         Command::Check(_) => check_config::check(words),
         Command::Demo => demo::run(),
-        Command::Guard { parent, becomes: true, command } => {
-            supervisor::become_program(parent, &command)
-        }
-        Command::Guard { parent, becomes: false, command } => {
-            supervisor::supervise(parent, &command)
+        Command::Guard { parent, becomes, leader, command } => {
+            let program = if leader { Program::Leader } else { Program::Service };
+            if becomes {
+                return supervisor::become_program(parent, program, &command);
+            }
+            supervisor::supervise(parent, program, &command)
         }
         Command::Cookie { output } => {
             let path = generate(output)?;
@@ -93,6 +96,7 @@ async fn run_client_command(command: Command, target: &Target) -> anyhow::Result
         Command::Connect { peer } => connect::connect(&agent, &peer).await,
         Command::Nodes => members::nodes(&agent).await,
         Command::Members { json } => members::members(&agent, json).await,
+        Command::Leaders { json } => leaders::list(&agent, json).await,
         Command::Watch => watch::watch(&agent).await,
         Command::Events { json } => events::events(&agent, json).await,
         Command::Publish { topic, data } => {

@@ -9,6 +9,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
 
+use crate::agent::candidacies::Candidacies;
 use crate::agent::catalog::{Catalog, Retention};
 use crate::agent::event_log::EventLog;
 use crate::agent::message_log::MessageLog;
@@ -107,6 +108,7 @@ async fn start_node() -> Arc<AgentState> {
         catalog: Catalog::follow(&cluster, Retention::default()),
         metrics: Metrics::default(),
         services: Registry::new(cluster.clone(), Store::default()),
+        candidacies: Candidacies::new(cluster.clone()),
         event_log: EventLog::new(&cluster),
         messages: MessageLog::follow(&cluster),
         cluster,

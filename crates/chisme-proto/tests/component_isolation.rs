@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 /// The module of each component. `join::leave` and `join::reconnect` are no part of `join`.
 const COMPONENTS: [&str; 17] = [
     "detector::lifelines",
-    "detector::quorum",
+    "detector::isolation",
     "detector::schedule",
     "detector::swim",
     "detector::verifier",

@@ -15,8 +15,8 @@
 //! of scenario files: slow and small sockets, bad links, bridges, rolling restarts, wrong clocks,
 //! wrong DNS answers and attackers.
 //!
-//! State to read: [`snapshot_of`](Simulation::snapshot_of), [`health_of`](Simulation::health_of) and
-//! [`majority_of`](Simulation::majority_of) return what production returns. [`view_of`](Simulation::view_of), [`events_of`](Simulation::events_of),
+//! State to read: [`snapshot_of`](Simulation::snapshot_of) and [`health_of`](Simulation::health_of)
+//! return what production returns. [`view_of`](Simulation::view_of), [`events_of`](Simulation::events_of),
 //! [`member`](Simulation::member) and [`counters`](Simulation::counters) tell more.
 //!
 //! Assertions: [`assert_view`](Simulation::assert_view),

@@ -15,7 +15,9 @@
 //! frozen or cut off, as soon as its member is down. Repeat those that may run twice. If an instance refuses the
 //! connection, the channel itself sends the request to another one.
 //!
-//! [`channel_with`] encrypts the connections, and sets their timeouts and limits.
+//! A [`Route`] sends a request to the owner of a key or to one member, and [`ServiceChannel::all`] reaches every instance.
+//!
+//! **The cookie does not protect these calls.** [`channel_with`] adds TLS, and sets timeouts and limits.
 
 mod connections;
 
@@ -29,7 +31,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 
 use chisme::select::{self, Candidate};
-use chisme::{Cluster, Instance, Member, ServiceWatch};
+use chisme::{Cluster, Instance, Member, NodeName, ServiceWatch};
 use hyper::body::{Bytes, Frame, SizeHint};
 use tonic::body::Body;
 use tonic::transport::{Channel, Endpoint, Error};
@@ -44,6 +46,54 @@ use crate::connections::{Connection, Connections, poll_once};
 pub struct ServiceChannel {
     service: Arc<str>,
     targets: Arc<Mutex<Targets>>,
+    /// For the requests that have no route of their own.
+    route: Route,
+}
+
+/// Which instance gets a request. Add it to the extensions of a request, or to a channel by [`ServiceChannel::route`].
+///
+/// ```
+/// let mut request = tonic::Request::new(());
+/// request.extensions_mut().insert(chisme_tonic::Route::key("customer-42"));
+/// ```
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Route {
+    /// Any instance, by weight.
+    #[default]
+    Any,
+    /// The owner of this key, by [`select::owner`]. If it does not answer, the request fails with `Unavailable`.
+    Key(Vec<u8>),
+    /// An instance on this member.
+    Member(NodeName),
+    /// The instance with this id on this member.
+    Instance(NodeName, String),
+}
+
+impl Route {
+    /// Returns the route to the owner of a key.
+    pub fn key(key: impl AsRef<[u8]>) -> Self {
+        Self::Key(key.as_ref().to_vec())
+    }
+
+    /// Returns the targets that may get the request.
+    fn select<'a>(&self, all: &'a [Target]) -> Vec<&'a Target> {
+        let mut allowed = Vec::new();
+        match self {
+            Self::Any => allowed.extend(all.iter().filter(|one| one.instance.addr().is_some())),
+            Self::Key(key) => allowed.extend(select::owner(all, key)),
+            Self::Member(name) => {
+                allowed.extend(all.iter().filter(|one| one.member().name == *name))
+            }
+            Self::Instance(name, id) => {
+                allowed
+                    .extend(all.iter().filter(|one| {
+                        one.member().name == *name && one.instance.service.id == *id
+                    }));
+            }
+        }
+        allowed
+    }
 }
 
 impl fmt::Debug for ServiceChannel {
@@ -80,6 +130,10 @@ impl Candidate for Target {
 
     fn weight(&self) -> u16 {
         self.instance.service.weight
+    }
+
+    fn id(&self) -> &str {
+        self.instance.id()
     }
 }
 
@@ -130,7 +184,11 @@ pub fn channel_with_connector(
         connections: Connections::new(cluster.events(), Box::new(connect)),
         found: Vec::new(),
     };
-    ServiceChannel { service: service.into(), targets: Arc::new(Mutex::new(targets)) }
+    ServiceChannel {
+        service: service.into(),
+        targets: Arc::new(Mutex::new(targets)),
+        route: Route::Any,
+    }
 }
 
 impl Targets {
@@ -153,20 +211,24 @@ impl Targets {
     }
 
     fn follow(&mut self, found: Vec<Instance>) {
-        self.found = found.into_iter().filter_map(|instance| self.target(instance)).collect();
+        self.found = found.into_iter().map(|instance| self.target(instance)).collect();
     }
 
-    /// Returns the target for an instance, with the connection that exists. None if it has no IP address.
-    fn target(&mut self, instance: Instance) -> Option<Target> {
+    /// Returns the target for an instance, with the connection that exists.
+    fn target(&mut self, instance: Instance) -> Target {
         let session = instance.member.session;
-        let addr = instance.addr()?;
+        let Some(addr) = instance.addr() else {
+            let text =
+                format!("the instance on {} has no IP address and port", instance.member.name);
+            return Target { instance, connection: Err(Status::failed_precondition(text)) };
+        };
         for known in &self.found {
             let is_same = known.instance.member.session == session
                 && known.instance.addr() == Some(addr)
                 && !known.is_closed();
             if is_same {
                 let connection = known.connection.clone();
-                return Some(Target { instance, connection });
+                return Target { instance, connection };
             }
         }
         let connection = match (self.endpoint)(addr) {
@@ -176,21 +238,42 @@ impl Targets {
                 Err(Status::failed_precondition(text))
             }
         };
-        Some(Target { instance, connection })
+        Target { instance, connection }
     }
 }
 
 impl ServiceChannel {
-    /// Chooses an instance, but none of those that have `refused` the request.
-    fn choose(&self, refused: &[Instance]) -> Option<(Instance, Result<Connection, Status>)> {
+    /// Returns a channel whose requests take this route, unless they have their own. It shares the connections.
+    #[must_use]
+    pub fn route(&self, route: Route) -> Self {
+        Self { route, ..self.clone() }
+    }
+
+    /// Returns each running instance with a channel to it alone, to call all of them. It never waits.
+    pub fn all(&self) -> Vec<(Instance, Self)> {
         let mut targets = self.targets.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut left = Vec::new();
-        for target in targets.now() {
-            if !refused.contains(&target.instance) {
-                left.push(target);
-            }
+        let mut all = Vec::new();
+        for Target { instance, .. } in targets.now() {
+            let route = Route::Instance(instance.member.name.clone(), instance.service.id.clone());
+            all.push((instance.clone(), self.route(route)));
         }
-        let chosen = select::weighted(&left)?;
+        all
+    }
+
+    /// Chooses an instance, but none of those that have `refused` the request.
+    fn choose(
+        &self,
+        route: &Route,
+        refused: &[Instance],
+    ) -> Option<(Instance, Result<Connection, Status>)> {
+        let mut targets = self.targets.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut left = route.select(targets.now());
+        left.retain(|target| !refused.contains(&target.instance));
+        let chosen = match route {
+            Route::Any => select::weighted(&left)?,
+            // A request that names its instance also reaches one with the weight 0.
+            _ => select::weighted(&left).or(left.first())?,
+        };
         Some((chosen.instance.clone(), chosen.connection.clone()))
     }
 }
@@ -273,9 +356,14 @@ impl Service<http::Request<Body>> for ServiceChannel {
             let (head, body) = request.into_parts();
             let body = Arc::new(Mutex::new(body));
             let mut refused = Vec::new();
+            let route = head.extensions.get().unwrap_or(&this.route);
+            let place = match route {
+                Route::Member(name) | Route::Instance(name, _) => format!(" on {name}"),
+                Route::Any | Route::Key(_) => String::new(),
+            };
             let mut failed =
-                Status::unavailable(format!("no instance of {} is running", this.service));
-            while let Some((instance, connection)) = this.choose(&refused) {
+                Status::unavailable(format!("no instance of {} is running{place}", this.service));
+            while let Some((instance, connection)) = this.choose(route, &refused) {
                 let connection = connection?;
                 let mut channel = connection.channel.clone();
                 let body = Body::new(SharedBody(Arc::clone(&body)));

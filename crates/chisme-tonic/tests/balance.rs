@@ -4,7 +4,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use chisme::{Cluster, Cookie, Detector, Registration, Service, ServiceStatus};
-use chisme_tonic::ServiceChannel;
+use chisme_tonic::{Route, ServiceChannel};
 use tokio::net::TcpListener;
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
@@ -54,6 +54,35 @@ async fn request_without_an_instance_fails_at_once() {
     let begun = Instant::now();
     let error = call(&mut health).await.expect_err("nothing runs");
     assert_eq!((error.code(), begun.elapsed()), (Code::Unavailable, Duration::ZERO), "{error}");
+}
+
+#[tokio::test]
+async fn routed_request_reaches_its_instance_and_no_other() {
+    let cookie = Cookie::random();
+    let (a, b) = (node("a@h", &cookie).await, node("b@h", &cookie).await);
+    b.connect(&a.local_addrs()[0].to_string()).await.expect("it answers");
+    let _server = serve(&a, Server::builder()).await;
+    // Nothing listens there, so the result of a call shows where it went.
+    let _closed = b.register(Service::new("health", 1)).await.expect("it is free");
+    let mut instances = a.watch("health");
+    while instances.next().await.expect("it runs").len() < 2 {}
+    let channel = chisme_tonic::channel(&a, "health");
+
+    for key in 0..32_u8 {
+        let mut request = tonic::Request::new(HealthCheckRequest::default());
+        request.extensions_mut().insert(Route::key([key]));
+        let answer = HealthClient::new(channel.clone()).check(request).await;
+        let owner = chisme::select::owner(&a.instances("health"), [key]).cloned();
+        assert_eq!(answer.is_ok(), owner.expect("there are two").member.is_local, "key {key}");
+    }
+    for (name, works) in [("a@h", true), ("b@h", false), ("c@h", false)] {
+        let route = Route::Member(name.parse().expect("a name"));
+        assert_eq!(call(&mut HealthClient::new(channel.route(route))).await.is_ok(), works);
+    }
+    assert_eq!(channel.all().len(), 2);
+    for (instance, channel) in channel.all() {
+        assert_eq!(call(&mut HealthClient::new(channel)).await.is_ok(), instance.member.is_local);
+    }
 }
 
 /// Waits until `count` more calls have succeeded.

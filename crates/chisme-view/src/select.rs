@@ -70,8 +70,8 @@ impl<C: Candidate> Candidate for &C {
     }
 }
 
-/// Returns the candidate whose process started first. All nodes that see the same candidates agree on it, so it can lead
-/// a service: see `Cluster::majority_of`.
+/// Returns the candidate whose process started first. All nodes that see the same candidates agree on it. To elect a
+/// leader, use `Cluster::lead` instead, which also handles partitions.
 pub fn oldest<C: Candidate>(candidates: &[C]) -> Option<&C> {
     candidates.iter().min_by_key(|&one| (one.member().session, &one.member().name, one.id()))
 }

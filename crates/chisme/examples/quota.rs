@@ -7,6 +7,7 @@
 //! export CHISME_COOKIE=a-long-shared-secret
 //! cargo run -p chisme --example quota -- a@127.0.0.1 8001
 //! cargo run -p chisme --example quota -- b@127.0.0.1 8002 127.0.0.1:4747
+//! cargo run -p chisme --example quota -- c@127.0.0.1 8003 127.0.0.1:4747
 //! echo INC ada | nc localhost 8001
 //! echo GET ada | nc localhost 8002
 //! ```
@@ -18,7 +19,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
-use chisme::{Cluster, Cookie, Received, Service, select, shutdown_signal};
+use chisme::{Cluster, Cookie, Owners, Received, Service, shutdown_signal};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 #[cfg(not(test))]
 use tokio::net::{TcpListener, TcpStream};
@@ -33,6 +34,7 @@ const MAX_INSTANCES: usize = 5;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 const HAND_OVER_INTERVAL: Duration = Duration::from_secs(1);
+const LAST_HAND_OVER_TRIES: u32 = 10;
 const BILLING_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Stands for a database that all instances share. In `main`, each process has its own.
@@ -45,6 +47,7 @@ pub(crate) struct Database {
 
 struct Quota {
     cluster: Cluster,
+    owners: Owners,
     database: Arc<Mutex<Database>>,
     counts: Mutex<Counts>,
     cached_limits: Mutex<BTreeMap<String, u64>>,
@@ -81,11 +84,12 @@ pub(crate) async fn run(
 ) -> anyhow::Result<()> {
     let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).await?;
     let (counts, cached_limits) = Default::default();
-    let quota = Arc::new(Quota { cluster, database, counts, cached_limits });
+    let owners = cluster.own_keys(Service::new(SERVICE, port), MAX_INSTANCES).await?;
+    let quota = Arc::new(Quota { cluster, owners, database, counts, cached_limits });
     tokio::select! {
         biased;
         () = quota.invalidate_limits() => {}
-        result = quota.own_keys(port, end) => result?,
+        result = quota.hand_over_until(end) => result?,
         result = quota.serve(listener) => result?,
         result = quota.bill() => result?,
     }
@@ -125,10 +129,13 @@ impl Quota {
     async fn answer(&self, request: &str) -> anyhow::Result<String> {
         let words: Vec<&str> = request.split(' ').collect();
         match words[..] {
-            [verb @ ("INC" | "GET"), key] => match self.other_owner(key) {
-                Some(owner) => call(owner, &format!("HERE {verb} {key}")).await,
-                None => Ok(self.count_here(verb, key)),
-            },
+            [verb @ ("INC" | "GET"), key] => {
+                if self.owners.owns(key) {
+                    return Ok(self.count_here(verb, key));
+                }
+                let owner = self.other_owner(key).context("no majority answers this instance")?;
+                call(owner, &format!("HERE {verb} {key}")).await
+            }
             // Instances may disagree on the owner, so a request is forwarded only once.
             ["HERE", verb, key] => Ok(self.count_here(verb, key)),
             ["MERGE", key, part, count] => {
@@ -155,8 +162,7 @@ impl Quota {
 
     /// Returns the address of the instance that owns a key, unless that is this one.
     fn other_owner(&self, key: &str) -> Option<SocketAddr> {
-        let instances = self.cluster.instances(SERVICE);
-        select::owner(&instances, key).filter(|owner| !owner.member.is_local)?.addr()
+        self.owners.owner(key).filter(|owner| !owner.member.is_local)?.addr()
     }
 
     fn count_here(&self, verb: &str, key: &str) -> String {
@@ -173,21 +179,25 @@ impl Quota {
         lock(&self.counts).parts.entry(key.to_owned()).or_default().insert(part.to_owned(), count);
     }
 
-    /// Offers this instance as an owner until `end`.
+    /// Moves counts to their owners until `end`, and then gives up all keys.
     ///
     /// It looks for counts of other owners again and again. Doing so only when instances change would strand those that
     /// arrive later, and those whose owner did not answer.
-    async fn own_keys(&self, port: u16, end: impl Future<Output = ()>) -> anyhow::Result<()> {
-        let registration = self.cluster.register(Service::new(SERVICE, port)).await?;
+    async fn hand_over_until(&self, end: impl Future<Output = ()>) -> anyhow::Result<()> {
         let mut end = pin!(end);
         while timeout(HAND_OVER_INTERVAL, &mut end).await.is_err() {
             self.hand_over().await;
         }
-        registration.drain().await?;
-        // Until then, others may still forward requests to this instance.
-        sleep(Duration::from_secs(1)).await;
-        self.hand_over().await;
-        Ok(())
+        self.owners.drain().await?;
+        for _ in 0..LAST_HAND_OVER_TRIES {
+            // During the first wait, others may still forward requests to this instance.
+            sleep(HAND_OVER_INTERVAL).await;
+            self.hand_over().await;
+            if lock(&self.counts).parts.is_empty() {
+                return Ok(());
+            }
+        }
+        bail!("no other instance has taken the last counts")
     }
 
     async fn hand_over(&self) {
@@ -226,14 +236,12 @@ impl Quota {
     }
 
     async fn bill(&self) -> anyhow::Result<()> {
-        let majority = self.cluster.majority_of(MAX_INSTANCES).await?;
         loop {
-            let instances = self.cluster.instances(SERVICE);
-            let is_oldest = select::oldest(&instances).is_some_and(|oldest| oldest.member.is_local);
-            if is_oldest && majority.holds() {
+            let leader = self.cluster.lead("billing", MAX_INSTANCES).await?;
+            while leader.is_held() {
                 lock(&self.database).billed.push(self.cluster.name().host().to_owned());
+                sleep(BILLING_INTERVAL).await;
             }
-            sleep(BILLING_INTERVAL).await;
         }
     }
 }

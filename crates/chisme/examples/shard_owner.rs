@@ -1,9 +1,7 @@
-//! Divides 64 shards among the nodes that run this program, by [`chisme::select::ranked`]: each shard has an owner and
-//! a replica on another node.
+//! Divides 64 shards among up to three nodes that run this program, by [`Cluster::own_keys`].
 //!
-//! Nodes that see the same members choose the same owner for each shard. When a node joins or
-//! leaves, only its own shards move. While the views of two nodes differ, both may believe that
-//! they own a shard: membership is not a lock.
+//! When a node joins or leaves, only its own shards move. A node that does not reach a second one owns no shard, so a
+//! partition does not give a shard two owners. The example `quota` also moves data.
 //!
 //! ```text
 //! CHISME_COOKIE=a-long-shared-secret cargo run -p chisme --example shard_owner -- a@127.0.0.1
@@ -14,9 +12,10 @@ use std::collections::BTreeSet;
 use std::pin::pin;
 
 use anyhow::Context;
-use chisme::{Cluster, Cookie, Instance, Service, select, shutdown_signal};
+use chisme::{Cluster, Cookie, Owners, Service, shutdown_signal};
 
 const SHARDS: u64 = 64;
+const MAX_INSTANCES: usize = 3;
 
 /// The service that the owners of shards register. Nothing listens on its port in this example.
 const SERVICE: &str = "shards";
@@ -42,19 +41,15 @@ pub(crate) async fn run(
     mut say: impl FnMut(String),
 ) -> anyhow::Result<()> {
     let mut end = pin!(end);
-    let _registered = cluster.register(Service::new(SERVICE, PORT)).await?;
-
+    let mut owners = cluster.own_keys(Service::new(SERVICE, PORT), MAX_INSTANCES).await?;
     let mut owned = BTreeSet::new();
-    let mut owners = cluster.watch(SERVICE);
     loop {
         tokio::select! {
             biased;
             () = &mut end => break,
-            found = owners.next() => match found {
-                Some(owners) => owned = rebalance(&owners, owned, &mut say),
-                None => return Ok(()),
-            },
+            changed = owners.changed() => changed?,
         }
+        owned = rebalance(&owners, &owned, &mut say);
     }
     cluster.leave().await;
     Ok(())
@@ -62,24 +57,15 @@ pub(crate) async fn run(
 
 /// Returns the shards that this node owns, and says which ones it has gained and lost.
 fn rebalance(
-    owners: &[Instance],
-    before: BTreeSet<u64>,
+    owners: &Owners,
+    before: &BTreeSet<u64>,
     say: &mut impl FnMut(String),
 ) -> BTreeSet<u64> {
-    // The first owns the shard, the second has a copy.
-    let has = |shard: &u64, place: usize| {
-        let ranked = select::ranked(owners, shard.to_be_bytes());
-        ranked.get(place).is_some_and(|instance| instance.member.is_local)
-    };
-    let now: BTreeSet<u64> = (0..SHARDS).filter(|shard| has(shard, 0)).collect();
-    if now != before {
-        let gained: Vec<_> = now.difference(&before).collect();
+    let now: BTreeSet<u64> = (0..SHARDS).filter(|shard| owners.owns(shard.to_be_bytes())).collect();
+    if now != *before {
+        let gained: Vec<_> = now.difference(before).collect();
         let lost: Vec<_> = before.difference(&now).collect();
-        let copies = (0..SHARDS).filter(|shard| has(shard, 1)).count();
-        let (owners, owned) = (owners.len(), now.len());
-        say(format!(
-            "{owners} nodes: {owned} shards and {copies} copies here, +{gained:?} -{lost:?}"
-        ));
+        say(format!("{} shards here, +{gained:?} -{lost:?}", now.len()));
     }
     now
 }

@@ -1,4 +1,4 @@
-//! A job that one of three nodes runs at a time. The node that runs it follows [`Cluster::majority_of`], and the store
+//! A job that one of three nodes runs at a time. [`Cluster::lead`] elects that node, and the store
 //! refuses a leader that was replaced while it was stopped.
 //!
 //! Run it in three terminals, and stop the leader with Ctrl-Z for twenty seconds. Another node takes over. When the old
@@ -14,14 +14,12 @@
 use std::fs::File;
 use std::io::{Read, Seek, Write};
 use std::path::Path;
-use std::pin::pin;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use chisme::{Cluster, Cookie, Service, Snapshot, select, shutdown_signal};
+use chisme::{Cluster, Cookie, shutdown_signal};
 
-/// The service of all nodes that can do the job. It has no port.
-pub(crate) const JOB: &str = "job";
+const MAX_CANDIDATES: usize = 3;
 
 /// The protected store: a file that holds the highest fencing token and the result of the job. In a database, this would
 /// be a row that is locked in a transaction.
@@ -73,12 +71,6 @@ impl Store {
     }
 }
 
-/// Returns whether this node may do the job. `tests/singleton_example.rs` calls this function in simulated partitions.
-pub(crate) fn may_lead(snapshot: &Snapshot, majority: bool) -> bool {
-    let instances = snapshot.instances(JOB);
-    majority && select::oldest(&instances).is_some_and(|oldest| oldest.member.is_local)
-}
-
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     let asked_to_end = shutdown_signal();
@@ -100,36 +92,37 @@ pub(crate) async fn run(
     end: impl Future<Output = ()>,
     mut say: impl FnMut(String),
 ) -> anyhow::Result<()> {
-    let mut end = pin!(end);
-    let name = cluster.name();
-    let _registered = cluster.register(Service::new(JOB, 0)).await?;
-    let majority = cluster.majority_of(3).await?;
     let mut store = Store::open(store)?;
-    let mut token = None;
-    loop {
-        tokio::select! {
-            biased;
-            () = &mut end => break,
-            () = tokio::time::sleep(Duration::from_millis(500)) => {}
-        }
-        if !may_lead(&cluster.snapshot(), majority.holds()) {
-            if token.take().is_some() {
-                say(format!("{name} stops: it is not the leader any more"));
-            }
-            continue;
-        }
-        let held = match token {
-            Some(held) => held,
-            None => *token.insert(store.issue_token()?),
-        };
-        match store.work(held) {
-            Ok(done) => say(format!("{name} has done piece {done}, with token {held}")),
-            Err(error) => {
-                say(format!("{name} stops: {error}"));
-                token = None;
-            }
-        }
+    tokio::select! {
+        biased;
+        () = end => {}
+        result = work(&cluster, &mut store, &mut say) => result?,
     }
     cluster.leave().await;
     Ok(())
+}
+
+/// Does the job whenever this node leads.
+async fn work(
+    cluster: &Cluster,
+    store: &mut Store,
+    say: &mut impl FnMut(String),
+) -> anyhow::Result<()> {
+    let name = cluster.name();
+    loop {
+        let leader = cluster.lead("job", MAX_CANDIDATES).await?;
+        let token = store.issue_token()?;
+        let why = loop {
+            if !leader.is_held() {
+                break "it is not the leader any more".to_owned();
+            }
+            // The process may freeze here. Then only the token protects the store.
+            match store.work(token) {
+                Ok(done) => say(format!("{name} has done piece {done}, with token {token}")),
+                Err(error) => break error.to_string(),
+            }
+            tokio::time::sleep(Duration::from_millis(500)).await;
+        };
+        say(format!("{name} stops: {why}"));
+    }
 }

@@ -28,8 +28,8 @@
 //!
 //! [`Builder`] has the settings and starts a node. [`Cluster`] is the handle to it: it changes tags and services, and
 //! gives the current [`Snapshot`] of members and the [`Events`] that change it. [`ServiceWatch`] follows the instances of
-//! one service, and [`Messages`] tell all members something. [`select`] chooses among members and instances. [`Health`] and [`Majority`] tell how well this node
-//! reaches others. [`seed`] finds first contacts, [`keys`] rotates the cookie, and [`status`] has diagnostics.
+//! one service, and [`Messages`] tell all members something. [`select`] chooses among members and instances. [`Health`] tells how well this node
+//! reaches others. [`Cluster::lead`] elects a leader, and [`Cluster::own_keys`] divides keys. [`seed`] finds first contacts, [`keys`] rotates the cookie, and [`status`] has diagnostics.
 //!
 //! [`testing`] runs your service under simulated network partitions.
 
@@ -60,7 +60,8 @@ mod driver;
 // Layer 7: the API for services.
 mod cluster; // the builder and the handle
 
-// Layer 8: the parts of that API that few services need.
+// Layer 8: what builds on that API, and the parts of it that few services need.
+mod coordination; // leaders, owners of keys
 pub mod keys;
 pub mod status;
 
@@ -77,13 +78,15 @@ pub use cluster::builder::{Builder, StartError};
 pub use cluster::event_stream::Events;
 pub use cluster::handle::{Cluster, ConnectError, Stopped};
 pub use cluster::messages::Messages;
-pub use cluster::quorum::Majority;
 pub use cluster::record::ChangeError;
 pub use cluster::registration::Registration;
 pub use cluster::services::{ServiceChange, ServiceWatch};
 #[cfg(feature = "tower")]
 pub use cluster::tower_discover::Discovery;
 pub use cluster::waiting::WaitError;
+pub use coordination::bound::{BoundConflict, CoordinationError, MAX_PARTICIPANTS};
+pub use coordination::leader::{Job, Leader};
+pub use coordination::owners::Owners;
 /// For the program `chisme`.
 #[doc(hidden)]
 pub use net::address_watch::AddressWatch;

@@ -6,7 +6,6 @@ still fails the run if it breaks in another way. Delete an entry when its bug is
 
 from dataclasses import dataclass
 
-from promises import operations
 from promises.promise import Promise
 
 
@@ -17,12 +16,4 @@ class KnownMiss:
     what_goes_wrong: str
 
 
-KNOWN_MISSES = [
-    KnownMiss(
-        operations.single_leader,
-        operations.LEADER_RESTARTED,
-        "A node counts a majority before it has learned of an older instance that has just started,"
-        " so both lead until its record arrives. The guide calls the rule a hint, but does not"
-        " mention this case.",
-    ),
-]
+KNOWN_MISSES: list[KnownMiss] = []

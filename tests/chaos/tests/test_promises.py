@@ -2,6 +2,7 @@
 
 import unittest
 from dataclasses import replace
+from unittest.mock import patch
 
 from history.entries import (
     Checkpoint,
@@ -19,7 +20,7 @@ from history.entries import (
 )
 from history.index import History
 from promises import all_promises, convergence, messages, missed, operations
-from promises.known_misses import KNOWN_MISSES
+from promises.known_misses import KNOWN_MISSES, KnownMiss
 from promises.promise import Guide, Promise, Quote
 from tests import spoilers
 from tests.spoilers import SPOILERS
@@ -125,6 +126,10 @@ class Conditions(unittest.TestCase):
         self.assertEqual(status(missed.missed_when_in_doubt, story), Status.HELD)
 
 
+EXAMPLE_MISS = KnownMiss(operations.single_leader, operations.LEADER_RESTARTED, "an example")
+
+
+@patch("verdict.KNOWN_MISSES", [EXAMPLE_MISS])
 class Verdicts(unittest.TestCase):
     def test_run_without_rounds_exercises_nothing(self) -> None:
         for verdict in judge([History([RunBegan(0, seed=0, nodes=3)])]):

@@ -19,8 +19,6 @@ pub enum Wish {
     Ping(u8),
     /// Change the encryption setting.
     Encrypt(u8),
-    /// Follow which members answer.
-    Follow,
     /// The clock of this host is set.
     Clock(u64),
     /// Look the seeds up.
@@ -60,7 +58,6 @@ impl Wish {
             Self::Connect(to) => Command::Connect { request, contacts: vec![contact(to)] },
             Self::Ping(number) => Command::Ping { request, name: name(number % NAMES) },
             Self::Encrypt(setting) => Command::Encrypt(*pick(Encryption::ALL, setting)),
-            Self::Follow => Command::TrackQuorum,
             Self::Clock(millis) => Command::SetClock(millis),
             Self::Seeds => Command::ResolveSeeds,
             Self::Keys(how, cookie) => {

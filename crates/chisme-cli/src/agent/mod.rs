@@ -6,10 +6,12 @@
 //! | services with a lease or a health check | `registry`, `supervised_service`, `holds`, `checks`, `timeout` |
 //! | tags and services across a restart or SIGHUP | `store`, `reload`, `record_diff` |
 //! | the services of the cluster, for DNS and the API | `catalog` |
+//! | leader elections for other programs | `candidacies` |
 //! | cookie files that change | `cookie_change` |
 //! | what clients follow | `event_log`, `member_diff`, `message_log` |
 //! | what operators read | `notices`, `metrics` |
 
+pub(crate) mod candidacies;
 pub(crate) mod catalog;
 pub(crate) mod checks;
 pub(crate) mod cookie_change;

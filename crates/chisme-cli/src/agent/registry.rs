@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::time::Instant;
 
-use chisme::{ChangeError, Cluster, Record, RecordError, Service, ServiceStatus};
+use chisme::{ChangeError, Cluster, Job, Record, RecordError, Service, ServiceStatus};
 use chisme_proto::RecordEdit;
 use tokio::runtime::Handle;
 use tokio::sync::{Mutex, watch};
@@ -60,6 +60,9 @@ pub(crate) enum ServiceError {
     /// The program has no lease of the service, or it is not the only one.
     #[error("{0} is not registered by this owner, or another program keeps it registered")]
     NotOnlyOwner(String),
+    /// The service stands for a candidate in an election.
+    #[error("{0} is reserved for leader election: use `chisme run --leader`")]
+    Reserved(String),
     /// The node has rejected the change.
     #[error(transparent)]
     Change(#[from] ChangeError),
@@ -143,6 +146,8 @@ impl Registry {
         offer: Offer,
         owner: &str,
     ) -> Result<(), ServiceError> {
+        refuse_candidate(id)?;
+        refuse_candidate(offer.name.as_deref().unwrap_or(id))?;
         let mut supervised = self.supervised.lock().await;
         let is_registered = self.cluster.record().services.contains_key(id);
         let is_leased = supervised.get(id).is_some_and(|known| known.offer.ttl.is_some());
@@ -248,6 +253,7 @@ impl Registry {
         until_restart: bool,
         owner: Option<&str>,
     ) -> Result<(), ServiceError> {
+        refuse_candidate(id)?;
         let mut supervised = self.supervised.lock().await;
         let service = supervised.get_mut(id);
         if let Some(owner) = owner {
@@ -305,6 +311,8 @@ impl Registry {
     /// Returns the record of the node as it would be without holds.
     fn wanted_record(&self) -> Record {
         let mut record = Record::clone(&self.cluster.record());
+        // Candidates belong to their elections, and end with the agent.
+        record.services.retain(|_, service| Job::name_of(service).is_none());
         let holds = self.holds.lock();
         for service in record.services.values_mut().filter(|service| holds.masks(service)) {
             service.status = ServiceStatus::Running;
@@ -322,6 +330,7 @@ impl Registry {
         id: &str,
         owner: Option<&str>,
     ) -> Result<(), ServiceError> {
+        refuse_candidate(id)?;
         let mut supervised = self.supervised.lock().await;
         if let Some(owner) = owner {
             let service = match supervised.get_mut(id) {
@@ -411,6 +420,14 @@ impl Registry {
             // The record may have no room for the reason. The status matters more.
         }
         self.cluster.edit_record(RecordEdit::Put(published)).await
+    }
+}
+
+/// A change of a candidate's service would let a successor begin before the leader has stopped.
+fn refuse_candidate(name: &str) -> Result<(), ServiceError> {
+    match Job::name_of(&Service::new(name, 0)) {
+        Some(_) => Err(ServiceError::Reserved(name.to_owned())),
+        None => Ok(()),
     }
 }
 

@@ -8,6 +8,7 @@ use chisme::keys::KeyId;
 use chisme::{Cluster, MemberState, Stopped};
 use parking_lot::Mutex;
 
+use super::candidacies::Candidacies;
 use super::catalog::Catalog;
 use super::event_log::EventLog;
 use super::message_log::MessageLog;
@@ -35,6 +36,8 @@ pub(crate) struct AgentState {
     pub(crate) metrics: Metrics,
     /// The services that other programs register.
     pub(crate) services: Arc<Registry>,
+    /// The jobs that other programs are candidates for.
+    pub(crate) candidacies: Arc<Candidacies>,
     /// The latest events.
     pub(crate) event_log: Arc<EventLog>,
     /// The last messages of members.

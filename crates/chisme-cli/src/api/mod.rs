@@ -8,6 +8,7 @@ pub(crate) mod duration;
 pub(crate) mod events;
 pub(crate) mod health_check;
 pub(crate) mod keys;
+pub(crate) mod leaders;
 pub(crate) mod members;
 pub(crate) mod messages;
 pub(crate) mod problem;

@@ -6,11 +6,12 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use chisme::{Record, Service, ServiceStatus};
-use chisme_terminal::{UsageError, complain};
+use chisme_terminal::UsageError;
 use tokio::time::{sleep, timeout};
 
 use super::connection::{Client, ClientError, find_agent};
 use super::exit_status::changed;
+use super::notice::notice;
 use crate::api::services::{Offer, StatusChange};
 use crate::config::flags::Target;
 
@@ -56,9 +57,9 @@ impl<'a> Registration<'a> {
             };
             if problem != printed_problem {
                 if problem.is_empty() {
-                    complain(&format!("{} is registered now", self.name));
+                    notice(&format!("{} is registered now", self.name));
                 } else {
-                    complain(&format!("{} is not registered: {problem}", self.name));
+                    notice(&format!("{} is not registered: {problem}", self.name));
                 }
                 printed_problem = problem;
             }

@@ -11,6 +11,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_e
 use super::connection::{Client, ClientError, EventStream};
 use crate::api::cookie_text::CookieText;
 use crate::api::keys::{AddedKey, KeyStep, MemberKeysRow, NewKey};
+use crate::api::leaders::{CandidacyRequest, Job, Role};
 use crate::api::members::{
     BlockRequest, ConnectAnswer, ConnectRequest, ForgetRequest, PingAnswer, PingRequest,
 };
@@ -66,6 +67,26 @@ impl Client {
         owner: Option<&str>,
     ) -> Result<(), ClientError> {
         self.call(Method::DELETE, &service_path(name, owner), &()).await
+    }
+
+    /// Returns the jobs that have candidates.
+    pub(crate) async fn jobs(&self) -> Result<Vec<Job>, ClientError> {
+        self.call(Method::GET, "/v1/leaders", &()).await
+    }
+
+    /// Begins or renews a candidacy.
+    pub(crate) async fn renew_candidacy(
+        &self,
+        job: &str,
+        max_candidates: usize,
+        owner: &str,
+    ) -> Result<Role, ClientError> {
+        self.call(Method::PUT, &job_path(job, owner), &CandidacyRequest { max_candidates }).await
+    }
+
+    /// Ends a candidacy.
+    pub(crate) async fn resign(&self, job: &str, owner: &str) -> Result<(), ClientError> {
+        self.call(Method::DELETE, &job_path(job, owner), &()).await
     }
 
     /// Returns the tags of the agent's node.
@@ -188,6 +209,10 @@ fn service_path(name: &str, owner: Option<&str>) -> String {
         Some(owner) => format!("/v1/services/{name}?owner={}", escape(owner)),
         None => format!("/v1/services/{name}"),
     }
+}
+
+fn job_path(job: &str, owner: &str) -> String {
+    format!("/v1/leaders/{}?owner={}", escape(job), escape(owner))
 }
 
 /// Returns the path of a topic, which may be any text.

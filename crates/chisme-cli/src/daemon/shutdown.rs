@@ -86,6 +86,6 @@ pub(super) async fn until_stopped(
 fn leave(state: &AgentState, why: &str) {
     systemd::report_leave();
     tracing::info!("leaving the cluster: {why}");
-    let cluster = state.cluster.clone();
-    tokio::spawn(async move { cluster.leave().await });
+    let candidacies = std::sync::Arc::clone(&state.candidacies);
+    tokio::spawn(async move { candidacies.close_and_leave().await });
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use chisme::Cluster;
 use parking_lot::Mutex;
 use tokio::net::UnixListener;
 use tokio::sync::watch;
@@ -19,6 +20,7 @@ use super::peer_marker::PeerMarker;
 use super::shutdown::{Ended, exit_code, until_stopped};
 use super::siblings::Siblings;
 use super::{address_changes, dir_watcher};
+use crate::agent::candidacies::Candidacies;
 use crate::agent::catalog::{Catalog, Retention};
 use crate::agent::cookie_change::FileVersions;
 use crate::agent::event_log::EventLog;
@@ -28,7 +30,7 @@ use crate::agent::notices::Notices;
 use crate::agent::registry::Registry;
 use crate::agent::reload;
 use crate::agent::state::{AgentState, Origins};
-use crate::agent::store::Store;
+use crate::agent::store::{Store, StoredState};
 use crate::config::cookie::in_use::Cookies;
 use crate::config::flags::EventFormat;
 use crate::config::host_address::HostAddress;
@@ -114,16 +116,10 @@ async fn run_node(
     let record = saved.record(&settings.record);
     let peer_marker = PeerMarker::read(claim.peer_marker_path());
     let cluster = start(&settings, &record, &cookies, &peer_marker, siblings_receiver).await?;
-    let restarted = peer_marker.exists.then(tokio::time::Instant::now);
+    let retention = retention(&settings, &peer_marker);
     tokio::spawn(peer_marker.follow(cluster.clone()));
     let events = cluster.events();
-    let services = Registry::new(cluster.clone(), store);
-    for (name, service) in saved.supervised(&settings) {
-        if let Err(error) = services.restore(&name, service).await {
-            tracing::error!("the service {name} is not registered: {error}");
-        }
-    }
-    services.save().await;
+    let services = restore_services(&cluster, store, &saved, &settings).await;
 
     // Now other processes may find the agent.
     let node = NodeFile {
@@ -137,17 +133,13 @@ async fn run_node(
     };
     claim.publish(node.clone())?;
     let origins = Origins::of(&settings, &cookies, &cluster, &BTreeMap::new()).await;
-    let retention = Retention {
-        stale_timeout: settings.args.stale_timeout,
-        down_retention: settings.args.down_retention,
-        restarted,
-    };
     let consul_checks = ConsulChecks::restore(cluster.clone(), Arc::clone(&services)).await;
     let state = Arc::new(AgentState {
         dns_ttl: settings.args.dns_ttl,
         catalog: Catalog::follow(&cluster, retention),
         metrics,
         services: Arc::clone(&services),
+        candidacies: Candidacies::new(cluster.clone()),
         event_log: EventLog::new(&cluster),
         messages: MessageLog::follow(&cluster),
         cluster,
@@ -206,4 +198,29 @@ async fn run_node(
         servers.join_all().await;
     }
     exit_code(ended, state.cluster.name())
+}
+
+/// Returns the registry, with the leases and checks of the last run.
+async fn restore_services(
+    cluster: &Cluster,
+    store: Store,
+    saved: &StoredState,
+    settings: &Settings,
+) -> Arc<Registry> {
+    let services = Registry::new(cluster.clone(), store);
+    for (id, service) in saved.supervised(settings) {
+        if let Err(error) = services.restore(&id, service).await {
+            tracing::error!("the service {id} is not registered: {error}");
+        }
+    }
+    services.save().await;
+    services
+}
+
+fn retention(settings: &Settings, peer_marker: &PeerMarker) -> Retention {
+    Retention {
+        stale_timeout: settings.args.stale_timeout,
+        down_retention: settings.args.down_retention,
+        restarted: peer_marker.exists.then(tokio::time::Instant::now),
+    }
 }

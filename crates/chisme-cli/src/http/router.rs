@@ -14,7 +14,7 @@ use super::consul::checks::ConsulChecks;
 use super::consul::{agent, catalog, health, unsupported};
 use super::errors::problem;
 use super::handler_state::HandlerState;
-use super::handlers::{events, keys, members, messages, services, status, tags};
+use super::handlers::{events, keys, leaders, members, messages, services, status, tags};
 use super::prometheus_sd;
 use super::request_limits::limit_request;
 use super::thread_selection::schedule;
@@ -73,6 +73,8 @@ fn routes() -> Vec<(&'static str, MethodRouter<HandlerState>)> {
             put(services::register).patch(services::set_status).delete(services::deregister),
         ),
         ("/v1/instances/{*name}", get(services::instances)),
+        ("/v1/leaders", get(leaders::jobs)),
+        ("/v1/leaders/{*name}", put(leaders::renew).delete(leaders::resign)),
         ("/v1/tags", get(tags::tags).put(tags::set_tags).patch(tags::change_tags)),
         ("/v1/messages/{*name}", get(messages::messages).post(messages::publish)),
         ("/v1/connect", post(members::connect)),

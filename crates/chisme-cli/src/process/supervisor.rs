@@ -32,6 +32,8 @@ pub(crate) const TERMINATING_SIGNALS: [Signal; 3] = [Signal::TERM, Signal::INT, 
 /// How long the program may take to end if `chisme run` was killed, and how long its other processes may take when it has
 /// ended. Then they are killed.
 const KILL_TIMEOUT: Duration = Duration::from_secs(10);
+/// The same for a leader's program, also when the lead is lost. Its successor waits no longer.
+pub(crate) const LEADER_KILL_TIMEOUT: Duration = Duration::from_millis(500);
 const REAP_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A higher exit status means that a signal has ended the program.
@@ -43,9 +45,40 @@ static IS_ENDING: AtomicBool = AtomicBool::new(false);
 /// Whether the program has ended. Another process may have its id by now.
 static HAS_ENDED: AtomicBool = AtomicBool::new(false);
 
+/// What a program is run as.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Program {
+    Service,
+    /// None of its processes may remain when its successor starts.
+    Leader,
+}
+
+impl Program {
+    /// Returns the arguments of `chisme guard` that select this kind.
+    pub(crate) const fn flags(self) -> &'static [&'static str] {
+        match self {
+            Self::Service => &[],
+            Self::Leader => &["--leader"],
+        }
+    }
+
+    /// Returns whether the program gets Ctrl-C and Ctrl-Z from the terminal of `chisme run`, which has this process id. A leader
+    /// does not, because it must end even if it ignores them.
+    pub(crate) fn shares_terminal(self, run: Option<Pid>) -> bool {
+        self == Self::Service && has_terminal(run)
+    }
+
+    const fn kill_timeout(self) -> Duration {
+        match self {
+            Self::Service => KILL_TIMEOUT,
+            Self::Leader => LEADER_KILL_TIMEOUT,
+        }
+    }
+}
+
 /// Returns whether an interactive shell has started `chisme run`, with this process id, in the foreground of its terminal.
 /// Then the program belongs to the same process group: it can read from the terminal, and gets Ctrl-C from there.
-pub(crate) fn has_terminal(run: Option<Pid>) -> bool {
+fn has_terminal(run: Option<Pid>) -> bool {
     run.is_some() && run == process_group() && tcgetpgrp(stdin()).ok() == run
 }
 
@@ -59,13 +92,27 @@ pub(crate) fn forwarded() -> Vec<i32> {
     signals
 }
 
-/// Ends what the program has left behind. These processes are children of this one by now. When they end, those that they
-/// have started follow.
-fn terminate_orphans() {
-    let end = Instant::now() + KILL_TIMEOUT;
+/// Returns a command that runs `chisme` again. An upgrade may have replaced its file since the start.
+pub(crate) fn this_program() -> anyhow::Result<Command> {
+    let path = std::env::current_exe().context("cannot find the program chisme")?;
+    Ok(if path.exists() { Command::new(path) } else { Command::new("/proc/self/exe") })
+}
+
+/// Makes the orphans of all descendants children of this process.
+pub(crate) fn adopt_orphans() -> std::io::Result<()> {
+    #[cfg(target_os = "linux")]
+    rustix::process::set_child_subreaper(Some(rustix::process::getpid()))?;
+    Ok(())
+}
+
+/// Ends what the program has left behind, and kills what remains after `timeout`. These processes are children of this one by
+/// now. When they end, those that they have started follow.
+pub(crate) fn terminate_orphans(timeout: Duration) {
+    let start = Instant::now();
     let mut signalled = BTreeSet::new();
-    while reap_children() {
-        let is_late = Instant::now() >= end;
+    // A process that waits for a disk may outlast even SIGKILL.
+    while reap_children() && start.elapsed() < timeout + KILL_TIMEOUT {
+        let is_late = start.elapsed() >= timeout;
         let signal = if is_late { Signal::KILL } else { Signal::TERM };
         for child in children() {
             if is_late || signalled.insert(child.as_raw_pid()) {
@@ -73,44 +120,44 @@ fn terminate_orphans() {
                 _ = kill_process(child, signal);
             }
         }
-        if is_late {
-            return;
-        }
         sleep(REAP_INTERVAL);
     }
 }
 
 /// Runs a program for the process `parent`, which is `chisme run`. Returns the exit status of the program.
-pub(crate) fn supervise(parent: u32, command: &[String]) -> anyhow::Result<ExitCode> {
+pub(crate) fn supervise(
+    parent: u32,
+    kind: Program,
+    command: &[String],
+) -> anyhow::Result<ExitCode> {
     let parent = i32::try_from(parent).ok().and_then(Pid::from_raw);
     let received = SignalsInfo::<WithOrigin>::new(forwarded())?;
     #[cfg(target_os = "linux")]
-    {
-        use rustix::process::{getpid, set_child_subreaper, set_parent_process_death_signal};
-        set_parent_process_death_signal(Some(Signal::TERM))?;
-        // Then orphans of the program become children of this process.
-        set_child_subreaper(Some(getpid()))?;
-    }
+    rustix::process::set_parent_process_death_signal(Some(Signal::TERM))?;
+    adopt_orphans()?;
     if getppid() != parent {
         // It was killed in this moment.
         return Ok(ExitCode::FAILURE);
     }
-    let this = std::env::current_exe().context("cannot find the program chisme")?;
-    let mut program = Command::new(this);
-    program.args(["guard", "--become", &std::process::id().to_string(), "--"]).args(command);
-    if !has_terminal(parent) {
+    let mut program = this_program()?;
+    program.args(["guard", "--become", &std::process::id().to_string()]).args(kind.flags());
+    program.arg("--").args(command);
+    if !kind.shares_terminal(parent) {
         // A signal to the group of `chisme run` must not reach the program before the service has drained.
         program.process_group(0);
     }
     let child = program.spawn().context("cannot start a process")?;
     let program = Pid::from_raw(child.id().cast_signed()).context("the program has no id")?;
-    spawn(move || forward(received, program, parent));
+    spawn(move || forward(received, program, kind, parent));
     let status = wait_for(program);
     HAS_ENDED.store(true, Ordering::Relaxed);
     let was_signalled = status > SIGNAL_EXIT_BASE;
-    if was_signalled || IS_ENDING.load(Ordering::Relaxed) {
-        terminate_orphans();
-    } else if reap_children() {
+    let was_ended = was_signalled || IS_ENDING.load(Ordering::Relaxed);
+    let is_in_background = !was_ended && reap_children();
+    if was_ended || kind == Program::Leader {
+        terminate_orphans(kind.kill_timeout());
+    }
+    if is_in_background {
         complain(
             "the program has gone to the background, where `chisme run` cannot see it: run it in the foreground",
         );
@@ -119,12 +166,19 @@ pub(crate) fn supervise(parent: u32, command: &[String]) -> anyhow::Result<ExitC
 }
 
 /// Becomes the program. The kernel ends it with the supervisor, which has the process id `supervisor`.
-pub(crate) fn become_program(supervisor: u32, command: &[String]) -> anyhow::Result<ExitCode> {
+pub(crate) fn become_program(
+    supervisor: u32,
+    kind: Program,
+    command: &[String],
+) -> anyhow::Result<ExitCode> {
     let [program, arguments @ ..] = command else {
         return Err(UsageError::new("the program is missing").into());
     };
     #[cfg(target_os = "linux")]
-    rustix::process::set_parent_process_death_signal(Some(Signal::TERM))?;
+    rustix::process::set_parent_process_death_signal(Some(match kind {
+        Program::Service => Signal::TERM,
+        Program::Leader => Signal::KILL,
+    }))?;
     if getppid().map(Pid::as_raw_pid) != i32::try_from(supervisor).ok() {
         return Ok(ExitCode::FAILURE);
     }
@@ -133,7 +187,12 @@ pub(crate) fn become_program(supervisor: u32, command: &[String]) -> anyhow::Res
 }
 
 /// Passes the signals of `chisme run` on. Ends the program if `chisme run` has ended.
-fn forward(mut received: SignalsInfo<WithOrigin>, program: Pid, parent: Option<Pid>) {
+fn forward(
+    mut received: SignalsInfo<WithOrigin>,
+    program: Pid,
+    kind: Program,
+    parent: Option<Pid>,
+) {
     for origin in received.forever() {
         let Some(signal) = FORWARDED_SIGNALS.into_iter().find(|one| one.as_raw() == origin.signal)
         else {
@@ -151,7 +210,7 @@ fn forward(mut received: SignalsInfo<WithOrigin>, program: Pid, parent: Option<P
         // Only the program: many end their other processes themselves, after the last request.
         _ = kill_process(program, signal);
         if is_orphan {
-            sleep(KILL_TIMEOUT);
+            sleep(kind.kill_timeout());
             if !HAS_ENDED.load(Ordering::Relaxed) {
                 _ = kill_process(program, Signal::KILL);
             }

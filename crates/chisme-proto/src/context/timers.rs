@@ -64,8 +64,6 @@ pub(crate) enum Timer {
     Leave,
     /// Members that have not reported their keys are asked again.
     KeyChanges,
-    /// The members are asked whether they answer.
-    Quorum,
     /// Users hear of the new path of a member.
     Paths,
     /// A member with services is probed at all its addresses.
@@ -86,12 +84,7 @@ impl Timer {
     pub(crate) const fn judges_others(self) -> bool {
         matches!(
             self,
-            Self::Probe
-                | Self::Relays
-                | Self::Gossip
-                | Self::Verifier
-                | Self::Quorum
-                | Self::Reachability
+            Self::Probe | Self::Relays | Self::Gossip | Self::Verifier | Self::Reachability
         )
     }
 

@@ -79,8 +79,6 @@ pub enum Command {
     },
     /// Look up the seeds now, and not only when the settings say so.
     ResolveSeeds,
-    /// Ask all members again and again from now on, and report how many answer: [`Output::Quorum`].
-    TrackQuorum,
     /// Add these members as if a member had reported them, without spreading the updates. The
     /// embedder vouches for them. If some do not exist, the node finds them down like others. It
     /// skips itself, members that it knows better, and unusable endpoints.

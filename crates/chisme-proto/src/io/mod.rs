@@ -9,5 +9,5 @@ mod reports;
 pub use command::{Command, Contact, KeyChange, MAX_CONTACTS, Sibling};
 pub use event::{Connectivity, Event, MAX_REJECTION_SOURCES, MemberView, NodeStatus};
 pub use input::{Input, MAX_SEEDS, SeedPort};
-pub use output::{LifelineId, Output, ProbeId, QuorumCount, StopReason};
+pub use output::{LifelineId, Output, ProbeId, StopReason};
 pub use reports::{ContactReport, ContactResult, MemberKeys, Refusal};

@@ -5,9 +5,7 @@ use std::time::Duration;
 
 use super::{ContactReport, Event, MemberKeys};
 use crate::types::{Index, ProbeToken, numbered};
-use crate::{
-    Instant, KeyId, NodeState, PublishError, Received, RecordError, RequestId, StretchedCookie,
-};
+use crate::{KeyId, NodeState, PublishError, Received, RecordError, RequestId, StretchedCookie};
 
 /// Names a datagram that the host of its receiver may refuse. Only the node knows what is in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -131,8 +129,6 @@ pub enum Output {
     },
     /// The [`NodeState`] has changed. A new node is joining.
     StateChanged(NodeState),
-    /// How many members answer this node. Comes several times a second after [`Command::TrackQuorum`](crate::Command::TrackQuorum).
-    Quorum(QuorumCount),
     /// The node has stopped. It sends nothing more, and ignores all inputs.
     Stopped(StopReason),
 }
@@ -143,21 +139,5 @@ numbered! {
     pub enum StopReason {
         /// It was asked to leave.
         Left = 0 "left",
-    }
-}
-
-/// How many members answer a node without a gap.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct QuorumCount {
-    /// Their number, without the node itself.
-    pub members: usize,
-    /// After this moment the number is outdated. Then the process was stopped.
-    pub until: Instant,
-}
-
-impl QuorumCount {
-    /// Returns whether the node and these members are more than half of `n` nodes.
-    pub fn are_majority_of(self, n: usize, now: Instant) -> bool {
-        now <= self.until && (self.members + 1) * 2 > n
     }
 }

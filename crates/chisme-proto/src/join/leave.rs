@@ -7,7 +7,7 @@ use crate::context::{Action, Context, Timer};
 use crate::membership::Entry;
 use crate::types::NameHash;
 use crate::wire::Body;
-use crate::{Instant, Output, QuorumCount, StopReason};
+use crate::{Instant, StopReason};
 
 /// How many members are told, and how many acknowledgements are enough.
 const LEAVE_FANOUT: usize = 8;
@@ -27,8 +27,6 @@ pub(crate) struct Leave {
 
 impl Leave {
     pub(crate) fn start(&mut self, last_number: u64, cx: &mut Context<'_>) {
-        // The others may choose a successor from now on.
-        cx.output(Output::Quorum(QuorumCount::default()));
         self.since = cx.now;
         self.last_number = last_number;
         self.due(cx);

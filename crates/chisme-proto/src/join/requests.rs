@@ -19,6 +19,9 @@ use crate::{
 /// The limit of requests of the embedder that wait for an answer.
 pub(super) const MAX_REQUESTS: usize = 64;
 
+/// The maximum number of pings that wait for an answer. Each election of the embedder may have dozens.
+pub(super) const MAX_PINGS: usize = 4_096;
+
 /// Three tries, then a ping is given up.
 const PING_TRIES: u8 = 3;
 const PING_PERIOD: Duration = Duration::from_millis(333);
@@ -143,7 +146,7 @@ impl Join {
     /// Measures the round trip to a member. Answers with [`Output::Ponged`].
     pub(crate) fn ping(&mut self, request: RequestId, name: &NodeName, cx: &mut Context<'_>) {
         match cx.members.find(NameHash::of(name)) {
-            Some(entry) if entry.is_up() && self.pings.len() < MAX_REQUESTS => {
+            Some(entry) if entry.is_up() && self.pings.len() < MAX_PINGS => {
                 let token = Token(cx.rng.random());
                 let ping = PingRequest { id: entry.id(), token, started: cx.now, tries: 0 };
                 self.pings.insert(request, ping);

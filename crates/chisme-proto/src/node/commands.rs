@@ -1,7 +1,7 @@
 //! What the embedder wants: [`Command`].
 
 use super::{Node, Phase};
-use crate::context::{Spread, Timer};
+use crate::context::Spread;
 use crate::membership::Churn;
 use crate::types::{NameHash, Status};
 use crate::wire::Update;
@@ -46,11 +46,6 @@ impl Node {
             Command::SetClock(unix_millis) => self.local.clock.set(unix_millis, self.now),
             Command::SetAddresses { endpoints, all } => self.move_to(endpoints, all),
             Command::ResolveSeeds => self.output(Output::ResolveSeeds),
-            Command::TrackQuorum => {
-                if self.timers.at(Timer::Quorum).is_none() {
-                    self.run(|components, cx| components.quorum.due(cx));
-                }
-            }
             Command::Assume(members) => self.assume(&members),
         }
     }

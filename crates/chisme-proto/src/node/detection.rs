@@ -226,8 +226,8 @@ impl Components {
     /// Returns none if foca does not probe in this period.
     fn begin_probe_period(&mut self, cx: &mut Context<'_>) -> Option<ProbeCycle> {
         let turn = self.schedule.begin_period(cx);
-        self.quorum.check(cx);
-        self.quorum.check_advertised(!self.metadata.own().services.is_empty(), cx);
+        self.isolation.check(cx);
+        self.isolation.check_advertised(!self.metadata.own().services.is_empty(), cx);
         if self.join.is_name_disputed(cx) {
             return None;
         }

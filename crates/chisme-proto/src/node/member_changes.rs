@@ -80,7 +80,7 @@ impl Node {
     /// Somebody has answered this node, so it is not cut off.
     pub(super) fn note_answer(&mut self) {
         self.local.health.note_answer(self.now);
-        self.run(|components, cx| components.quorum.answered(cx));
+        self.run(|components, cx| components.isolation.answered(cx));
     }
 
     /// A member names all its endpoints.
@@ -140,7 +140,7 @@ impl Components {
         if spread == Spread::Yes {
             self.broadcast.spread(change, cx);
         }
-        self.quorum.on_change(change, cx);
+        self.isolation.on_change(change, cx);
         self.pubsub.on_change(change, cx);
         reconnect::on_change(change, cx);
         let is_up = change.status.is_up();

@@ -27,7 +27,7 @@ impl Node {
 
     fn present_state(&self) -> NodeState {
         let was_member = self.local.state.has_joined();
-        if was_member && self.components.quorum.is_cut_off() {
+        if was_member && self.components.isolation.is_cut_off() {
             return NodeState::CutOff;
         }
         if was_member || self.members.answered() > 0 {

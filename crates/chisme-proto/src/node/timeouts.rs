@@ -65,7 +65,6 @@ impl Node {
             // The state follows after this input.
             Timer::FormerPeers => {}
             Timer::Leave => self.run(|components, cx| components.leave.due(cx)),
-            Timer::Quorum => self.run(|components, cx| components.quorum.due(cx)),
             Timer::Paths => {
                 while let Some(member) = self.run(|components, cx| components.paths.due(cx)) {
                     self.publish_path(&member);

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use chisme_proto::{Command, Instant};
+use chisme_proto::Instant;
 use chisme_view::{Health, Member, NodeContext, Snapshot};
 
 use super::Simulation;
@@ -35,25 +35,5 @@ impl Simulation {
         let now = self.host(label).clock.local(self.now());
         let reach = self.process(label).node.reach();
         Health::new(&self.snapshot_of(label), reach, now)
-    }
-
-    /// Returns whether a majority of `n` nodes answers this one, as `chisme::Majority::holds` does in production.
-    ///
-    /// # Panics
-    /// If [`follow_majorities`](Self::follow_majorities) was not called.
-    pub fn majority_of(&self, label: &str, n: usize) -> bool {
-        assert!(self.world.follows_majorities, "call follow_majorities first");
-        let host = self.host(label);
-        let answering = host.record.contacts;
-        answering.is_some_and(|it| it.are_majority_of(n, host.clock.local(self.now())))
-    }
-
-    /// From now on, each node follows which members answer it, as after `chisme::Cluster::majority_of` in production.
-    /// That takes some seconds at first.
-    pub fn follow_majorities(&mut self) {
-        self.world.follows_majorities = true;
-        for label in self.running() {
-            self.command(&label, Command::TrackQuorum);
-        }
     }
 }

@@ -266,7 +266,6 @@ impl World {
             // Without an answer, a node keeps waiting for silent seeds, as with `require_seeds`.
             Output::ProbeSeed(_) => {}
             Output::Connected { request, report } => record.connected.push((request, report)),
-            Output::Quorum(answering) => record.contacts = Some(answering),
             Output::Ponged { request, rtt } => record.ponged.push((request, rtt)),
             Output::KeysChanged { request, members } => record.keys.push((request, members)),
             Output::NewCookie { key, cookie } => {

@@ -35,9 +35,6 @@ impl World {
         }
         self.notify(|observer, world| observer.started(world, index));
         self.drain(index);
-        if self.follows_majorities {
-            self.feed(index, Input::Command(Command::TrackQuorum));
-        }
     }
 
     pub(crate) fn start_if_gone(&mut self, index: usize) {

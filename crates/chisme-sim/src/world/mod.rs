@@ -149,8 +149,6 @@ pub(crate) struct World {
     pub(crate) datagram_log: DatagramLog,
     /// How many events the queue has returned.
     pub(crate) events: u64,
-    /// Whether each new process follows which members answer it.
-    pub(crate) follows_majorities: bool,
     /// Whether the events of all nodes are kept. If not, only the last event of each node is.
     pub(crate) keeps_events: bool,
     pub(crate) observers: Vec<Box<dyn Observer>>,
@@ -204,7 +202,6 @@ impl World {
             held: Vec::new(),
             datagram_log: DatagramLog::default(),
             events: 0,
-            follows_majorities: false,
             keeps_events: true,
             observers: Vec::new(),
             ends_if_broken: false,

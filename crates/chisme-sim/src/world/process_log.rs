@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use chisme_proto::{
-    ContactReport, Event, Instant, MemberKeys, NodeName, NodeStatus, PublishError, QuorumCount,
-    Received, RecordError, RequestId, StopReason,
+    ContactReport, Event, Instant, MemberKeys, NodeName, NodeStatus, PublishError, Received,
+    RecordError, RequestId, StopReason,
 };
 
 use super::view::{View, change};
@@ -20,8 +20,6 @@ pub struct ProcessLog {
     pub keys: Vec<(RequestId, Vec<MemberKeys>)>,
     /// Answers to `ping`.
     pub ponged: Vec<(RequestId, Option<Duration>)>,
-    /// How many members answer it, once somebody follows that.
-    pub(crate) contacts: Option<QuorumCount>,
     /// Answers to changes of its tags and services.
     pub edited: Vec<(RequestId, Result<(), RecordError>)>,
     /// The messages that it has received, and those that it has missed.

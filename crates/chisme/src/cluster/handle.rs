@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use chisme_proto::{
     ClusterName, Connectivity, ContactReport, ContactResult, IpNet, MemberState, NameError,
-    NodeName, NodeState, NotReady, QuorumCount,
+    NodeName, NodeState, NotReady,
 };
 use chisme_view::{Health, Member, Snapshot};
 use tokio::sync::{Semaphore, broadcast, mpsc, oneshot};
@@ -62,7 +62,6 @@ pub(super) struct NodeTask {
 pub(crate) struct Channels {
     pub(crate) requests: mpsc::Sender<Request>,
     pub(crate) snapshots: latest::Receiver<Published>,
-    pub(crate) contacts: latest::Receiver<QuorumCount>,
     pub(crate) clock: Clock,
     pub(crate) events: broadcast::Receiver<Arc<Versioned>>,
     pub(crate) subscriptions: Arc<Subscriptions>,

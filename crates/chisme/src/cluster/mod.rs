@@ -6,7 +6,6 @@ pub(crate) mod event_stream;
 pub(crate) mod handle;
 pub(crate) mod keys;
 pub(crate) mod messages;
-pub(crate) mod quorum;
 pub(crate) mod record;
 pub(crate) mod registration;
 pub(crate) mod services;

@@ -102,8 +102,26 @@ impl Registration {
     /// [`ChangeError`] if the service was deregistered or replaced in another way, or if the node
     /// has stopped.
     pub async fn set_status(&self, status: ServiceStatus) -> Result<(), ChangeError> {
+        self.edit(RecordEdit::SetStatus { name: self.id.clone(), status }).await
+    }
+
+    /// Replaces the service by one with other details, such as metadata or weight. It keeps its id.
+    ///
+    /// Not cancel safe: the change may be made anyway.
+    ///
+    /// # Errors
+    /// As [`set_status`](Self::set_status), or if the new service is invalid.
+    pub async fn update(&self, service: Service) -> Result<(), ChangeError> {
+        self.edit(RecordEdit::Put(service.id(&self.id))).await
+    }
+
+    /// Returns a second handle that changes the service, but does not deregister it when it is dropped.
+    pub(crate) fn editor(&self) -> Self {
+        Self { channels: self.channels.clone(), id: self.id.clone(), guard: self.guard, kept: true }
+    }
+
+    async fn edit(&self, edit: RecordEdit) -> Result<(), ChangeError> {
         let (answer, result) = oneshot::channel();
-        let edit = RecordEdit::SetStatus { name: self.id.clone(), status };
         let channels = self.channels.upgrade().ok_or(Stopped)?;
         let request = Request::EditRecord { edit, guard: Some(self.guard), answer: Some(answer) };
         channels.requests.send(request).await.map_err(|_| Stopped)?;
@@ -142,7 +160,7 @@ impl Drop for Registration {
             // background. If the node stops first, there is nothing left to deregister.
             match tokio::runtime::Handle::try_current() {
                 Ok(runtime) => drop(runtime.spawn(async move { requests.send(request).await })),
-                Err(_) => drop(std::thread::spawn(move || requests.blocking_send(request))),
+                Err(_) => drop(std::thread::spawn(move || _ = requests.blocking_send(request))),
             }
         }
     }

@@ -5,8 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
 use chisme_proto::{
-    Command, DEFAULT_PORT, Identity, Input, Node, NodeName, PORT_SPAN, QuorumCount, Session,
-    is_allowed,
+    Command, DEFAULT_PORT, Identity, Input, Node, NodeName, PORT_SPAN, Session, is_allowed,
 };
 use chisme_view::NodeContext;
 use tokio::sync::{Semaphore, broadcast, mpsc, oneshot};
@@ -158,21 +157,13 @@ fn connect(node: &Node, clock: &Clock) -> (Channels, mpsc::Receiver<Request>, Pu
     let (request_sender, requests) = mpsc::channel(REQUEST_CAPACITY);
     let (snapshots, snapshot_receiver) = latest::channel(Published::of(node, clock, 0));
     let (events, event_receiver) = broadcast::channel(EVENT_CAPACITY);
-    let (contacts, contacts_receiver) = latest::channel(QuorumCount::default());
     let subscriptions = Arc::new(Subscriptions::default());
     let messages = Deliverer(Arc::clone(&subscriptions));
-    let publisher = Publisher {
-        snapshots,
-        contacts,
-        events,
-        messages,
-        clock: clock.clone(),
-        stop_reason: None,
-    };
+    let publisher =
+        Publisher { snapshots, events, messages, clock: clock.clone(), stop_reason: None };
     let channels = Channels {
         requests: request_sender,
         snapshots: snapshot_receiver,
-        contacts: contacts_receiver,
         clock: clock.clone(),
         events: event_receiver,
         subscriptions,

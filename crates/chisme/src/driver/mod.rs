@@ -314,9 +314,6 @@ impl Driver {
                         let _ = answer.send(report);
                     }
                 }
-                Output::Quorum(answering) => {
-                    self.publisher.contacts.modify(|count| *count = answering);
-                }
                 Output::Ponged { request, rtt } => {
                     if let Some(answer) = self.state.pings.remove(&request) {
                         let _ = answer.send(rtt);

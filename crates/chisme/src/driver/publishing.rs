@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chisme_proto::{Event as NodeEvent, MemberState, QuorumCount};
+use chisme_proto::{Event as NodeEvent, MemberState};
 use chisme_view::Snapshot;
 use tokio::sync::broadcast;
 
@@ -17,7 +17,6 @@ use crate::view::subscriptions::Deliverer;
 #[derive(Debug)]
 pub(crate) struct Publisher {
     pub(crate) snapshots: latest::Sender<Published>,
-    pub(crate) contacts: latest::Sender<QuorumCount>,
     pub(crate) events: broadcast::Sender<Arc<Versioned>>,
     pub(crate) messages: Deliverer,
     pub(crate) clock: Clock,

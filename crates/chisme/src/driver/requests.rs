@@ -40,7 +40,6 @@ pub(crate) enum Request {
         answer: oneshot::Sender<Result<(), PublishError>>,
     },
     Leave,
-    TrackQuorum,
     SetKeys(Box<KeyRing>),
     AcceptKey(Box<KeyRing>),
     Encrypt(Encryption),
@@ -91,7 +90,6 @@ impl Driver {
                 snapshots.modify(|published| published.withdraw(MemberState::Left, &self.clock));
                 Command::Leave
             }
-            Request::TrackQuorum => Command::TrackQuorum,
             Request::AcceptKey(keys) => Command::AcceptKey(*keys),
             Request::SetKeys(keys) => {
                 if self.save_cookie.is_some() {

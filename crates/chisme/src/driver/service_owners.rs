@@ -34,8 +34,10 @@ enum Change {
 impl ServiceOwners {
     /// Returns the name of the service that `edit` changes, if `guard` no longer owns it.
     pub(crate) fn lost<'a>(&self, edit: &'a RecordEdit, guard: Option<GuardId>) -> Option<&'a str> {
-        let (RecordEdit::SetStatus { name, .. } | RecordEdit::Deregister(name)) = edit else {
-            return None;
+        let name = match edit {
+            RecordEdit::SetStatus { name, .. } | RecordEdit::Deregister(name) => name,
+            RecordEdit::Put(service) => &service.id,
+            _ => return None,
         };
         let guard = guard?;
         if self.by_service.get(name) == Some(&guard) { None } else { Some(name) }
@@ -43,7 +45,7 @@ impl ServiceOwners {
 
     pub(crate) fn begins(&mut self, request: RequestId, edit: &RecordEdit, guard: Option<GuardId>) {
         let change = match (edit, guard) {
-            (RecordEdit::Register(service), Some(guard)) => {
+            (RecordEdit::Register(service) | RecordEdit::Put(service), Some(guard)) => {
                 Change::Claim(service.id.clone(), guard)
             }
             (edit, _) => released_by(edit),

@@ -3,9 +3,9 @@
 mod addresses;
 mod crashes;
 mod events;
+mod health;
 mod lifecycle;
 mod messages;
-mod quorum;
 mod services;
 
 use std::net::SocketAddr;

@@ -105,7 +105,7 @@ async fn shard_owners_divide_all_shards() {
     let (network, outputs) = three(|cluster, say| shard_owner::run(cluster, pending(), say)).await;
     let owned = |outputs: &[Output]| -> u32 {
         let lines: Vec<String> = outputs.iter().map(Output::last).collect();
-        lines.iter().filter_map(|line| line.split(' ').nth(2)?.parse::<u32>().ok()).sum()
+        lines.iter().filter_map(|line| line.split(' ').next()?.parse::<u32>().ok()).sum()
     };
     assert_eq!(owned(&outputs), 64);
     network.kill("c");
@@ -121,12 +121,14 @@ async fn singleton_moves_to_the_majority() {
         async move { singleton::run(cluster, &store, pending(), say).await }
     })
     .await;
-    assert!(outputs[0].last().ends_with("with token 1"));
-    network.partition(&["a"], &["b", "c"]);
+    let mut hosts = vec!["a", "b", "c"];
+    let old = outputs.iter().position(|output| !output.take().is_empty()).expect("one works");
+    let isolated = hosts.remove(old);
+    network.partition(&[isolated], &hosts);
     sleep(secs(15)).await;
-    assert_eq!(outputs[0].last(), "web@a stops: it is not the leader any more");
-    assert!(outputs[1].last().ends_with("with token 2"));
-    assert_eq!(outputs[2].take(), [""; 0]);
+    assert!(outputs[old].last().ends_with("stops: it is not the leader any more"));
+    let last_lines: Vec<String> = outputs.iter().filter_map(|output| output.take().pop()).collect();
+    assert!(matches!(&last_lines[..], [line] if line.ends_with("with token 2")), "{last_lines:?}");
 }
 
 /// The command is a real process, so the time is not paused.

@@ -1,5 +1,6 @@
 //! Real nodes and real services on simulated hosts.
 
+mod coordination;
 mod examples;
 mod memory;
 #[cfg(feature = "turmoil")]

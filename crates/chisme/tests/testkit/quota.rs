@@ -29,12 +29,12 @@ const PORT: u16 = 8080;
 const CLIENTS: [&str; 3] = ["first", "second", "operator"];
 const KEYS: u32 = 10;
 
-const FAULT_BEGINS: Duration = secs(6);
+const FAULT_BEGINS: Duration = secs(8);
 const FAULT_ENDS: Duration = secs(20);
 const LOAD_ENDS: Duration = secs(24);
 const CHECK_BEGINS: Duration = secs(40);
 
-/// Each fault hits `a`, which is the oldest instance and bills.
+/// Each fault hits `a`, whose name sorts first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
     Split,
@@ -194,8 +194,8 @@ fn hash_datagrams(sim: &Sim<'_>, hasher: &mut DefaultHasher) {
     });
 }
 
-/// Checks that no confirmed increment is lost, that no cache stays stale, and who bills.
-fn check(fault: Fault, billers: &[&str]) {
+/// Checks that no confirmed increment is lost, that no cache stays stale, and that no instance takes the billing back.
+fn check(fault: Fault) {
     let seeds = std::env::var("QUOTA_SEEDS").map_or(1, |text| text.parse().expect("a number"));
     for seed in chisme_sim::seeds(seeds) {
         let first = run(fault, seed);
@@ -208,37 +208,40 @@ fn check(fault: Fault, billers: &[&str]) {
         // The counts of a crashed instance were only in its memory.
         assert!(counted >= confirmed || fault == Fault::Crash, "{what}");
         assert!(first.seen.stale.is_empty(), "{what}");
-        assert_eq!(first.billers, billers, "{what}");
+        let is_a_hit = !matches!(fault, Fault::OneLink | Fault::Loss);
+        assert!(matches!(first.billers.len(), 1 | 2), "{what}");
+        assert!(is_a_hit || first.billers.len() == 1, "{what}");
+        assert!(!is_a_hit || first.billers.last().is_some_and(|last| last != "a"), "{what}");
         assert_eq!(run(fault, seed), first, "the run does not repeat; {what}");
     }
 }
 
 #[test]
 fn survives_a_split() {
-    check(Fault::Split, &["a", "c", "a"]);
+    check(Fault::Split);
 }
 
 #[test]
 fn survives_a_one_way_cut() {
-    check(Fault::OneWay, &["a", "c", "a"]);
+    check(Fault::OneWay);
 }
 
 #[test]
 fn survives_one_broken_link() {
-    check(Fault::OneLink, &["a"]);
+    check(Fault::OneLink);
 }
 
 #[test]
 fn survives_loss() {
-    check(Fault::Loss, &["a"]);
+    check(Fault::Loss);
 }
 
 #[test]
 fn survives_a_crash() {
-    check(Fault::Crash, &["a", "b"]);
+    check(Fault::Crash);
 }
 
 #[test]
 fn survives_a_leave() {
-    check(Fault::Leave, &["a", "b"]);
+    check(Fault::Leave);
 }

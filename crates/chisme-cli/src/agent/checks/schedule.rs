@@ -47,10 +47,11 @@ pub(crate) async fn repeat(
             None => Err(format!("no answer within {}", humantime::format_duration(timeout))),
         };
         let has_changed = streak.add(verdict.is_ok(), &plan);
-        let has_moved =
-            streak.known == Some(true) && verdict.as_ref().is_ok_and(|at| *at != published);
-        if has_changed || has_moved {
-            published = verdict.clone().unwrap_or_default();
+        // The reason of a failure may change, and so may the address at which the service works.
+        let has_news =
+            streak.known == Some(verdict.is_ok()) && published.as_ref() != Some(&verdict);
+        if has_changed || has_news {
+            published = Some(verdict.clone());
             changed(verdict).await;
         }
     }

@@ -4,6 +4,7 @@
 pub(crate) mod connect;
 pub(crate) mod events;
 pub(crate) mod keys;
+pub(crate) mod leaders;
 pub(crate) mod members;
 pub(crate) mod messages;
 pub(crate) mod ping;

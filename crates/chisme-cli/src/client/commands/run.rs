@@ -1,25 +1,35 @@
-//! `chisme run`: runs a program, and keeps its service registered while the program works.
+//! `chisme run`: runs a program, and keeps its service registered while the program works. With `--leader`, the program
+//! runs only while this node leads a job.
 
+use std::io::{IsTerminal, stdin};
 use std::os::unix::process::CommandExt;
-use std::process::{Command, ExitCode};
+use std::pin::pin;
+use std::process::ExitCode;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use chisme::in_background;
+use chisme::{in_background, shutdown_signal};
+use chisme_terminal::UsageError;
 use rustix::process::{Pid, Signal, getpid, kill_process};
 use signal_hook::iterator::SignalsInfo;
 use signal_hook::iterator::exfiltrator::WithOrigin;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::api::health_check::{Check, CheckPlan};
 use crate::api::services::Offer;
+use crate::client::candidacy::Candidacy;
 use crate::client::connection::MAX_WAIT_TIMEOUT;
 use crate::client::lease::{LEASE_TTL, Registration, validate};
+use crate::client::notice::notice;
 use crate::config::flags::{RunArgs, Target};
 use crate::config::secret_variables;
 use crate::process::pid1::wait_for;
-use crate::process::supervisor::{FORWARDED_SIGNALS, TERMINATING_SIGNALS, forwarded, has_terminal};
+use crate::process::supervisor::{
+    FORWARDED_SIGNALS, LEADER_KILL_TIMEOUT, Program, TERMINATING_SIGNALS, adopt_orphans, forwarded,
+    terminate_orphans, this_program,
+};
 
 /// How long the program still gets requests after the service drains, besides the TTL of DNS. Traefik applies a change at most
 /// every 2 s: with 0.5 s it loses requests in a rolling restart, and with 4 s none.
@@ -36,32 +46,166 @@ const MAX_SIGNALS: usize = 16;
 
 /// `chisme run`
 pub(crate) async fn run(args: &RunArgs, target: &Target) -> anyhow::Result<ExitCode> {
-    let (name, port) = &args.service;
-    let service = args.instance.service(name, *port)?;
-    let check = args.check.plan().unwrap_or_else(|| CheckPlan::from(Check::Port));
-    let offer = Offer { ttl: Some(LEASE_TTL), check: Some(check), ..Offer::of(&service) };
-    validate(&service)?;
-
-    let signals = listen()?;
-    let supervisor = start_supervisor(&args.command)?;
-    let registration = Registration::new(&service.id, &offer, target);
-    let status = tokio::select! {
-        // As process 1 of a container, this also collects orphans.
-        status = in_background(move || wait_for(supervisor)) => status,
-        never = pass_on(signals, supervisor, &registration, args.drain) => match never {},
-        never = registration.keep() => match never {},
+    let offer = offer(args)?;
+    let registration = offer.as_ref().map(|(id, offer)| Registration::new(id, offer, target));
+    let kind = if args.leader.is_some() { Program::Leader } else { Program::Service };
+    let mut runner = Runner { args, registration, signals: listen(kind)? };
+    let status = match args.leader.as_deref().zip(args.max_candidates) {
+        Some((job, bound)) => {
+            let mut candidacy = Candidacy::new(job, bound, target);
+            runner.run_as_leader(&mut candidacy).await?
+        }
+        None => runner.run_as_service().await?,
     };
-    registration.end().await;
     Ok(ExitCode::from(status))
 }
 
+/// Returns the id of the service and its offer, if there is one.
+fn offer(args: &RunArgs) -> anyhow::Result<Option<(String, Offer)>> {
+    let Some((name, port)) = &args.service else {
+        if args.check.plan().is_some() {
+            return Err(
+                UsageError::new("--check needs --service: a leader has no health check").into()
+            );
+        }
+        return Ok(None);
+    };
+    let service = args.instance.service(name, *port)?;
+    validate(&service)?;
+    let check = args.check.plan().unwrap_or_else(|| CheckPlan::from(Check::Port));
+    let offer = Offer { ttl: Some(LEASE_TTL), check: Some(check), ..Offer::of(&service) };
+    Ok(Some((service.id, offer)))
+}
+
+struct Runner<'a> {
+    args: &'a RunArgs,
+    registration: Option<Registration<'a>>,
+    signals: mpsc::Receiver<Signal>,
+}
+
+/// How the term of a leader has ended.
+enum Term {
+    /// With this exit status of the program.
+    Finished(u8),
+    Deposed,
+}
+
+impl Runner<'_> {
+    /// Runs the program once, and returns its exit status.
+    async fn run_as_service(&mut self) -> anyhow::Result<u8> {
+        let supervisor = start_supervisor(Program::Service, &self.args.command)?;
+        let status = tokio::select! {
+            // As process 1 of a container, this also collects orphans.
+            status = in_background(move || wait_for(supervisor)) => status,
+            // The program of a service may take as long as it likes to end.
+            () = self.attend(supervisor, MAX_WAIT_TIMEOUT) => 1,
+        };
+        self.deregister().await;
+        Ok(status)
+    }
+
+    /// Runs the program whenever this node leads, until it ends by itself or by a signal.
+    async fn run_as_leader(&mut self, candidacy: &mut Candidacy<'_>) -> anyhow::Result<u8> {
+        // Ctrl-Z would stop the renewals, but not the program.
+        signal_hook::flag::register(Signal::TSTP.as_raw(), Arc::default())?;
+        let has_terminal = stdin().is_terminal();
+        // Unlike `signals`, this remembers a signal that came during a term.
+        let mut shutdown = pin!(shutdown_signal());
+        // If the supervisor is killed, this process ends the program.
+        adopt_orphans()?;
+        loop {
+            tokio::select! {
+                biased;
+                () = &mut shutdown => break,
+                Some(signal) = self.signals.recv() => match signal {
+                    Signal::QUIT => break,
+                    // Without a terminal, it asks the program to reload.
+                    Signal::HUP if has_terminal => break,
+                    _ => continue,
+                },
+                elected = candidacy.elected() => elected?,
+            }
+            notice("this node leads: starting the program");
+            let term = self.run_term(candidacy).await;
+            tokio::join!(candidacy.resign(), self.deregister());
+            if let Term::Finished(status) = term? {
+                return Ok(status);
+            }
+        }
+        candidacy.resign().await;
+        Ok(0)
+    }
+
+    /// Runs the program for one term. None of its processes remains afterwards.
+    async fn run_term(&mut self, candidacy: &mut Candidacy<'_>) -> anyhow::Result<Term> {
+        let supervisor = start_supervisor(Program::Leader, &self.args.command)?;
+        let mut exit = pin!(in_background(move || wait_for(supervisor)));
+        let term = tokio::select! {
+            status = &mut exit => Term::Finished(status),
+            () = self.attend(supervisor, self.args.stop_timeout) => {
+                _ = kill_process(supervisor, Signal::KILL);
+                Term::Finished(exit.await)
+            }
+            why = candidacy.deposed() => {
+                _ = kill_process(supervisor, Signal::TERM);
+                if timeout(LEADER_KILL_TIMEOUT, &mut exit).await.is_err() {
+                    _ = kill_process(supervisor, Signal::KILL);
+                    exit.await;
+                }
+                terminate_orphans(Duration::ZERO);
+                notice(&format!("this node no longer leads, and has stopped the program: {why}"));
+                Term::Deposed
+            }
+        };
+        terminate_orphans(Duration::ZERO);
+        Ok(term)
+    }
+
+    /// Keeps the service registered, and passes signals on. Returns `stop_timeout` after the program was asked to end.
+    async fn attend(&mut self, supervisor: Pid, stop_timeout: Duration) {
+        let registration = self.registration.as_ref();
+        let keep = async {
+            match registration {
+                Some(registration) => registration.keep().await,
+                None => std::future::pending().await,
+            }
+        };
+        let signals = &mut self.signals;
+        let forward = async {
+            let signal = pass_on_until_end(signals, supervisor).await;
+            if let Some(registration) = registration {
+                let has_drained = registration.drain().await;
+                let drain = self.args.drain.unwrap_or(DEFAULT_DRAIN + registration.dns_ttl());
+                let drain = if has_drained { drain } else { Duration::ZERO };
+                wait_for_drain(drain, signal, signals, supervisor).await;
+            }
+            // The program may have ended meanwhile.
+            _ = kill_process(supervisor, signal);
+            let end = Instant::now() + stop_timeout.min(MAX_WAIT_TIMEOUT);
+            while let Ok(signal) = timeout_at(end, pass_on_until_end(signals, supervisor)).await {
+                _ = kill_process(supervisor, signal);
+            }
+        };
+        tokio::select! {
+            never = keep => match never {},
+            () = forward => {}
+        }
+    }
+
+    async fn deregister(&self) {
+        if let Some(registration) = &self.registration {
+            registration.end().await;
+        }
+    }
+}
+
 /// Starts the program below a supervisor, which ends it if this process is killed. Returns the supervisor.
-fn start_supervisor(program: &[String]) -> anyhow::Result<Pid> {
-    let this = std::env::current_exe().context("cannot find the program chisme")?;
-    let mut supervisor = Command::new(this);
+fn start_supervisor(kind: Program, program: &[String]) -> anyhow::Result<Pid> {
+    let mut supervisor = this_program()?;
     secret_variables::remove_secrets(&mut supervisor);
-    supervisor.args(["guard", &std::process::id().to_string(), "--"]).args(program);
-    if !has_terminal(Some(getpid())) {
+    supervisor.args(["guard", &std::process::id().to_string()]).args(kind.flags());
+    supervisor.arg("--").args(program);
+    if !kind.shares_terminal(Some(getpid())) {
         // A signal that kills the group of this process must not kill the supervisor.
         supervisor.process_group(0);
     }
@@ -69,23 +213,11 @@ fn start_supervisor(program: &[String]) -> anyhow::Result<Pid> {
     Pid::from_raw(supervisor.id().cast_signed()).context("the process has no id")
 }
 
-/// Passes signals on to the program. If one asks it to end, the service drains before.
-async fn pass_on(
-    mut signals: mpsc::Receiver<Signal>,
-    supervisor: Pid,
-    registration: &Registration<'_>,
-    drain: Option<Duration>,
-) -> std::convert::Infallible {
-    let mut is_draining = false;
+/// Passes signals on to the program, until one asks it to end. Returns that one.
+async fn pass_on_until_end(signals: &mut mpsc::Receiver<Signal>, supervisor: Pid) -> Signal {
     while let Some(signal) = signals.recv().await {
-        if TERMINATING_SIGNALS.contains(&signal) && !is_draining {
-            is_draining = true;
-            let has_drained = registration.drain().await;
-            let mut drain = drain.unwrap_or(DEFAULT_DRAIN + registration.dns_ttl());
-            if !has_drained {
-                drain = Duration::ZERO;
-            }
-            wait_for_drain(drain, signal, &mut signals, supervisor).await;
+        if TERMINATING_SIGNALS.contains(&signal) {
+            return signal;
         }
         // The program may have ended meanwhile.
         _ = kill_process(supervisor, signal);
@@ -112,10 +244,10 @@ async fn wait_for_drain(
 }
 
 /// Returns the signals that the program does not get by itself.
-fn listen() -> anyhow::Result<mpsc::Receiver<Signal>> {
+fn listen(kind: Program) -> anyhow::Result<mpsc::Receiver<Signal>> {
     let (sender, signals) = mpsc::channel(MAX_SIGNALS);
     let mut received = SignalsInfo::<WithOrigin>::new(forwarded())?;
-    let has_terminal = has_terminal(Some(getpid()));
+    let has_terminal = kind.shares_terminal(Some(getpid()));
     std::thread::spawn(move || {
         for origin in received.forever() {
             // Ctrl-C has no sender. The terminal sends it to the program as well, if that is in the foreground.

@@ -21,7 +21,7 @@ const TOP_HELP: &str = "\
 \x1b[1;4mRun:\x1b[0m
   agent        Run a node of a cluster in the foreground
   check        Check the settings of an agent, and show where each comes from
-  run          Run a program, and register its service while it works
+  run          Run a program as a service, or on one node at a time
   demo         Watch a cluster form from DNS, lose a node, be cut in two and heal
 
 \x1b[1;4mAsk a running agent:\x1b[0m
@@ -33,6 +33,7 @@ const TOP_HELP: &str = "\
   tags         List, set or remove the tags of the agent
   services     List the services of all members; register, drain or deregister one here
   instances    List the running instances of a service
+  leaders      List the jobs with their leaders and candidates
   publish      Send a message to all members
   subscribe    Print the messages of a topic, or run a command for each
   ping         Measure the round trip to a member, through the cluster protocol
@@ -108,12 +109,13 @@ pub(crate) enum Command {
     /// Check the settings of an agent, and show where each comes from. Starts nothing.
     #[command(after_help = "Example:\n  chisme check --config /etc/chisme/agent.toml")]
     Check(Box<AgentArgs>),
-    /// Run a program, and register its service while it works. Its exit status is the one of the program.
+    /// Run a program as a service, or on one node at a time. Its exit status is the one of the program.
     #[command(after_help = "Example:\n  chisme run --service billing:9002 \\\n      \
-        --check http://127.0.0.1:9002/healthz -- python3 billing.py\n\n\
+        --check http://127.0.0.1:9002/healthz -- python3 billing.py\n  \
+        chisme run --leader invoices --max-candidates 3 -- python3 invoices.py\n\n\
         The service is registered when the check succeeds, and taken out while it fails. On SIGTERM the service drains \
         before the program gets the signal.")]
-    Run(RunArgs),
+    Run(Box<RunArgs>),
     /// Run the program of `chisme run`, which calls this.
     #[command(hide = true, after_help = "Example:\n  chisme guard 4711 -- python3 billing.py")]
     Guard {
@@ -123,6 +125,9 @@ pub(crate) enum Command {
         /// Become the program. The process id is that of the guard then.
         #[arg(long = "become")]
         becomes: bool,
+        /// The program is a leader, and must be gone before its successor starts.
+        #[arg(long)]
+        leader: bool,
         /// The program and its arguments.
         #[arg(value_name = "COMMAND", required = true, last = true)]
         command: Vec<String>,
@@ -189,6 +194,13 @@ pub(crate) enum Command {
         /// Print them again whenever they change, until Ctrl-C.
         #[arg(long)]
         watch: bool,
+    },
+    /// List the jobs of `chisme run --leader`, with their leaders and candidates.
+    #[command(after_help = "Example:\n  chisme leaders --json")]
+    Leaders {
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
     },
     /// Print events of the cluster, one per line, until Ctrl-C.
     #[command(

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use chisme::MAX_PARTICIPANTS;
 use clap::Args;
+use clap::builder::RangedU64ValueParser;
 
 use super::services::{CheckArgs, InstanceArgs};
 use super::values;
@@ -12,7 +14,18 @@ use super::values;
 pub(crate) struct RunArgs {
     /// The name of the service, and the port where it listens.
     #[arg(long, value_name = "NAME:PORT", value_parser = values::service_and_port)]
-    pub(crate) service: (String, u16),
+    #[arg(required_unless_present = "leader")]
+    pub(crate) service: Option<(String, u16)>,
+    /// Run the program only while this node is the leader of the job.
+    #[arg(long, value_name = "JOB", value_parser = values::service_name, requires = "max_candidates")]
+    pub(crate) leader: Option<String>,
+    /// The most candidates for the job that can run at once. The leader needs a majority of this number.
+    #[arg(long, value_name = "N", requires = "leader")]
+    #[arg(value_parser = RangedU64ValueParser::<usize>::new().range(1..=MAX_PARTICIPANTS as u64))]
+    pub(crate) max_candidates: Option<usize>,
+    /// How long a leader's program may take to end after SIGTERM. Then it is killed, and the next candidate takes over.
+    #[arg(long, value_name = "TIME", default_value = "10s", requires = "leader", value_parser = values::duration)]
+    pub(crate) stop_timeout: Duration,
     #[command(flatten)]
     pub(crate) instance: InstanceArgs,
     /// How long the program keeps running after SIGTERM has drained the service, so that proxies and DNS caches follow. A

@@ -16,7 +16,7 @@ pub(crate) enum ServicesCommand {
     /// Register a service on the agent's node, or replace it.
     #[command(after_help = "Example:\n  \
         chisme services register billing --port 8080 --version 2.3 --meta proto=grpc")]
-    Register(RegisterArgs),
+    Register(Box<RegisterArgs>),
     /// Change the status of a service: starting, running, draining or paused.
     #[command(after_help = "Example:\n  chisme services status billing paused")]
     Status {

@@ -136,7 +136,8 @@ pub(crate) async fn refresh(State(shared): State<HandlerState>) -> Response {
 #[cfg_attr(test, utoipa::path(post, path = "/v1/leave", responses(Done, Forbidden),))]
 pub(crate) async fn leave(State(shared): State<HandlerState>) -> Json<()> {
     tracing::info!("leaving: asked by a client");
-    shared.agent.cluster.leave().await;
+    // The agent leaves even if the client is gone before.
+    _ = tokio::spawn(async move { shared.agent.candidacies.close_and_leave().await }).await;
     Json(())
 }
 

@@ -2,6 +2,7 @@
 
 pub(super) mod events;
 pub(super) mod keys;
+pub(super) mod leaders;
 pub(super) mod members;
 pub(super) mod messages;
 pub(super) mod services;

@@ -21,7 +21,7 @@ use crate::http::openapi::responses::{
 use crate::process::panics::{self, Panicked};
 
 /// The maximum length of the owner of a lease in bytes. The agent saves each owner for its next start.
-const MAX_OWNER_BYTES: usize = 256;
+pub(super) const MAX_OWNER_BYTES: usize = 256;
 
 /// The services of all members that are up, in any status.
 ///

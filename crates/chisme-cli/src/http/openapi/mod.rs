@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use utoipa::OpenApi;
 
 use super::consul::{agent, catalog, health};
-use super::handlers::{events, keys, members, messages, services, status, tags};
+use super::handlers::{events, keys, leaders, members, messages, services, status, tags};
 use super::{prometheus_sd, router};
 use crate::api::problem::Problem;
 
@@ -48,6 +48,9 @@ use crate::api::problem::Problem;
         services::register,
         services::set_status,
         services::deregister,
+        leaders::jobs,
+        leaders::renew,
+        leaders::resign,
         tags::tags,
         tags::set_tags,
         tags::change_tags,

@@ -12,23 +12,6 @@ async fn with_default_timeouts(name: &str) -> Cluster {
 }
 
 #[tokio::test]
-async fn majority_follows_members_that_answer() {
-    let (a, b) = (with_default_timeouts("a@h").await, started("b@h").await);
-    let mut majority = a.majority_of(3).await.expect("it runs");
-    assert!(!majority.holds(), "it is alone");
-    join(&b, &a).await;
-    let changed = tokio::time::timeout(SOON, majority.changed_from(false)).await;
-    assert_eq!(changed.expect("two of three are a majority"), Ok(true));
-    assert!(majority.holds());
-    drop(b);
-    let changed = tokio::time::timeout(SOON, majority.changed_from(true)).await;
-    assert_eq!(changed.expect("it is alone again"), Ok(false));
-    a.leave().await;
-    let changed = tokio::time::timeout(SOON, majority.changed_from(false)).await;
-    assert!(changed.expect("it has stopped").is_err() && !majority.holds());
-}
-
-#[tokio::test]
 async fn refused_or_stopped_node_is_never_ready() {
     let (a, b) = (started("a@h").await, started("b@h").await);
     // Of two processes that start in the same millisecond, chance decides which one is newer. An older one is not refused,

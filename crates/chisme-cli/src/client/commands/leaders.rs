@@ -1,0 +1,31 @@
+//! `chisme leaders`: shows who leads each job.
+
+use std::process::ExitCode;
+
+use chisme_terminal::{Table, complain, out, stdout_has_colours};
+
+use crate::client::connection::Client;
+use crate::client::tables::or_dash;
+
+/// `chisme leaders`
+pub(crate) async fn list(agent: &Client, json: bool) -> anyhow::Result<ExitCode> {
+    let jobs = agent.jobs().await?;
+    if json {
+        out(&format!("{}\n", serde_json::to_string(&jobs)?))?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    let mut table = Table::new(stdout_has_colours(), &["JOB", "LEADER", "MAJORITY", "CANDIDATES"]);
+    for job in jobs {
+        if let Some(conflict) = job.conflict {
+            complain(&format!("{}: {conflict}", job.name));
+        }
+        table.add_row([
+            job.name.into(),
+            or_dash(job.leader.unwrap_or_default()).into(),
+            job.majority.to_string().into(),
+            job.candidates.join(",").into(),
+        ]);
+    }
+    out(&format!("{}\n", table.render()))?;
+    Ok(ExitCode::SUCCESS)
+}

@@ -1,0 +1,20 @@
+//! Messages of commands that hold a lease. A blocked stderr must not keep them from renewing it, or from stopping a program.
+
+use std::sync::LazyLock;
+use std::sync::mpsc::{SyncSender, sync_channel};
+
+use chisme_terminal::complain;
+
+/// The maximum number of messages that wait. Further ones are dropped.
+const MAX_WAITING: usize = 64;
+
+static MESSAGES: LazyLock<SyncSender<String>> = LazyLock::new(|| {
+    let (sender, messages) = sync_channel::<String>(MAX_WAITING);
+    std::thread::spawn(move || messages.iter().for_each(|message| complain(&message)));
+    sender
+});
+
+/// Prints a message to stderr, without waiting.
+pub(super) fn notice(message: &str) {
+    _ = MESSAGES.try_send(message.to_owned());
+}

@@ -1,0 +1,124 @@
+//! `chisme run --leader` runs a program on one node at a time.
+//!
+//! The program and its child ignore SIGTERM, and hold a lock. A program that finds the lock taken has started too early.
+
+use std::fs::File;
+
+use rustix::process::Signal;
+use tempfile::TempDir;
+
+use crate::harness::cli::{self, chisme_json};
+use crate::harness::http_agent::agent;
+use crate::harness::wait::until_some;
+use crate::harness::{Agent, Loopback, Program, until};
+
+/// The arguments are the folder and the number of the node.
+const PROGRAM: &str = "
+import fcntl, os, signal, sys, time
+signal.signal(signal.SIGTERM, signal.SIG_IGN)
+lock = open(sys.argv[1] + '/lock', 'w')
+try:
+    fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    line = sys.argv[2]
+except OSError:
+    line = 'overlap'
+if os.fork() == 0:
+    os.setsid()
+    with open(sys.argv[1] + '/terms', 'a') as terms:
+        print(line, file=terms)
+time.sleep(600)
+";
+
+struct Election {
+    commands: Vec<Program>,
+    agents: Vec<Agent>,
+    dir: TempDir,
+    _loopback: Loopback,
+}
+
+impl Election {
+    fn start() -> Self {
+        let loopback = Loopback::new();
+        let dir = TempDir::new().expect("made");
+        let agents: Vec<Agent> = (1..=3).map(|number| agent(&loopback, number, &[]).0).collect();
+        let mut commands = Vec::new();
+        for (index, agent) in agents.iter().enumerate() {
+            let run = "run --leader job --max-candidates 3 --stop-timeout 1s -- python3 -c";
+            let mut arguments: Vec<&str> = run.split(' ').collect();
+            let index = index.to_string();
+            arguments.extend([PROGRAM, dir.path().to_str().expect("text"), &index]);
+            commands.push(cli::start(agent.dir(), &arguments));
+        }
+        Self { commands, agents, dir, _loopback: loopback }
+    }
+
+    /// Waits until a node other than `old` has started the program last, and returns its index.
+    #[track_caller]
+    fn leader_after(&self, old: Option<usize>) -> usize {
+        until_some("another node leads", || {
+            let terms = std::fs::read_to_string(self.dir.path().join("terms")).ok()?;
+            assert!(!terms.contains("overlap"), "two programs have run at once: {terms}");
+            terms.lines().last()?.parse().ok().filter(|new| Some(*new) != old)
+        })
+    }
+
+    fn is_program_running(&self) -> bool {
+        File::open(self.dir.path().join("lock")).expect("it has run").try_lock().is_err()
+    }
+}
+
+#[test]
+fn program_is_gone_before_its_successor_starts() {
+    let faults: [fn(&mut Election, usize); 5] = [
+        |election, leader| election.commands[leader].signal(Signal::TERM),
+        |election, leader| election.commands[leader].signal(Signal::KILL),
+        |election, leader| election.agents[leader].leave(),
+        |election, leader| election.agents[leader].crash(),
+        |election, leader| election.agents[leader].freeze(),
+    ];
+    std::thread::scope(|scope| {
+        for fault in faults {
+            scope.spawn(move || {
+                let mut election = Election::start();
+                let old = election.leader_after(None);
+                fault(&mut election, old);
+                election.leader_after(Some(old));
+            });
+        }
+    });
+}
+
+#[test]
+fn leader_is_shown_and_stops_without_a_majority() {
+    let mut election = Election::start();
+    let leader = until_some("the command shows the leader", || {
+        let leader = election.leader_after(None);
+        let table = election.agents[0].run(&["leaders"]).stdout;
+        let row: Vec<&str> = table.lines().nth(1)?.split_whitespace().collect();
+        (row[..3] == ["job", &election.agents[leader].name, "2"]).then_some(leader)
+    });
+    let refused = election.agents[leader].run(&["services", "deregister", "leader/job"]);
+    assert!(refused.stderr.contains("reserved"), "{refused}");
+
+    for other in (0..3).filter(|other| *other != leader) {
+        election.agents[other].crash();
+    }
+    election.commands[leader].expect("no longer leads");
+    assert!(!election.is_program_running());
+    until("nobody is shown as the leader", || {
+        chisme_json(election.agents[leader].dir(), &["leaders", "--json"])[0]["leader"].is_null()
+    });
+    election.commands[leader].signal(Signal::TERM);
+    assert_eq!(election.commands[leader].expect_end(), Some(0));
+}
+
+#[test]
+fn command_ends_with_the_status_of_its_program() {
+    let loopback = Loopback::new();
+    let (agent, _) = agent(&loopback, 1, &[]);
+    let run =
+        agent.run(&["run", "--leader", "job", "--max-candidates", "1", "--", "sh", "-c", "exit 7"]);
+    assert_eq!(run.status, Some(7), "{run}");
+    until("it has resigned", || agent.run(&["leaders", "--json"]).stdout.trim() == "[]");
+    agent.run(&["run", "--leader", "job", "--", "true"]).expect_refused(&["--max-candidates"]);
+}
