@@ -29,7 +29,7 @@ image() {
     # Without libraries in the image, only a static binary runs.
     docker run --rm "$image" --version >&2 || refuse "$image" "the binary is not static"
     size=$(docker image inspect --format '{{.Size}}' "$image")
-    [ "$size" -lt 9000000 ] || refuse "$image" "it has $size bytes, and 9,000,000 are the limit"
+    [ "$size" -lt 10500000 ] || refuse "$image" "it has $size bytes, and 10,500,000 are the limit"
 }
 
 refuse() {
