@@ -229,19 +229,22 @@ fn for_seeds<T: Ord>(default: u64, test: impl AsyncFn(u64) -> T) -> Vec<(T, u64)
     results
 }
 
-/// Prints the median and the worst time, and checks the worst one.
-#[track_caller]
-fn expect_at_most(what: &str, times: &[(Duration, u64)], limit: Duration) {
-    let (median, (worst, seed)) = (times[times.len() / 2].0, times[times.len() - 1]);
+fn print_times(what: &str, times: &[(Duration, u64)]) {
+    let (median, worst) = (times[times.len() / 2].0, times[times.len() - 1].0);
     let above_zero = times.iter().filter(|(time, _)| !time.is_zero()).count();
     println!(
-        "{what}: median {median:?}, worst {worst:?}, above zero in {above_zero} of {} seeds; limit {limit:?}",
+        "{what}: median {median:?}, worst {worst:?}, above zero in {above_zero} of {} seeds",
         times.len()
     );
-    assert!(
-        worst <= limit,
-        "{what}: {worst:?}. Again: CHISME_SIM_SEED={seed} cargo test -p chisme --test testkit coordination"
-    );
+}
+
+/// Prints the times beside their limit, and checks the worst one.
+#[track_caller]
+fn expect_at_most(what: &str, times: &[(Duration, u64)], limit: Duration) {
+    print_times(&format!("{what} (limit {limit:?})"), times);
+    let (worst, seed) = times[times.len() - 1];
+    let again = format!("CHISME_SIM_SEED={seed} cargo test -p chisme --test testkit coordination");
+    assert!(worst <= limit, "{what}: {worst:?}. Again: {again}");
 }
 
 /// Starts three or five nodes at once, and applies each fault in random order.
@@ -274,17 +277,27 @@ fn no_fault_gives_two_leaders() {
     expect_at_most("two leaders", &overlaps, Duration::ZERO);
 }
 
+/// Returns for how long a key had two owners, in all faults together. Checks that each key has one owner afterwards.
+async fn two_owners(seed: u64, loss: f64) -> Duration {
+    let mut lab = Lab { checks_owners: true, ..Lab::new(seed) };
+    run_all_faults(&mut lab, seed, loss).await;
+    lab.network.heal();
+    lab.run_for(secs(30)).await;
+    assert!((0..KEYS).all(|key| lab.owners_of(key) == 1), "seed {seed}");
+    lab.two_owners
+}
+
 #[test]
-fn keys_have_two_owners_only_briefly() {
-    let overlaps = for_seeds(2, async |seed| {
-        let mut lab = Lab { checks_owners: true, ..Lab::new(seed) };
-        run_all_faults(&mut lab, seed, if seed % 2 == 0 { 0.3 } else { 0.0 }).await;
-        lab.network.heal();
-        lab.run_for(secs(30)).await;
-        assert!((0..KEYS).all(|key| lab.owners_of(key) == 1), "seed {seed}");
-        lab.two_owners
-    });
-    expect_at_most("two owners of a key, in eight faults", &overlaps, secs(3));
+fn no_key_has_two_owners_without_packet_loss() {
+    let overlaps = for_seeds(1, async |seed| two_owners(seed, 0.0).await);
+    expect_at_most("two owners of a key", &overlaps, Duration::ZERO);
+}
+
+/// The guide promises no limit for the overlap here. It quotes the figure.
+#[test]
+fn keys_have_one_owner_again_after_packet_loss() {
+    let overlaps = for_seeds(1, async |seed| two_owners(seed, 0.3).await);
+    print_times("two owners of a key at 30 % packet loss", &overlaps);
 }
 
 #[test]
