@@ -5,7 +5,6 @@ use std::num::NonZeroU32;
 use std::sync::Arc;
 
 use ring::pbkdf2;
-use ring::rand::{SecureRandom, SystemRandom};
 use secrecy::{ExposeSecret, SecretBox};
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
@@ -55,7 +54,7 @@ impl Cookie {
     /// If the operating system gives no randomness.
     pub fn random() -> Self {
         let mut key = Zeroizing::new([0; 32]);
-        SystemRandom::new().fill(key.as_mut()).expect("the operating system gives randomness");
+        getrandom::getrandom(key.as_mut()).expect("the operating system gives randomness");
         Self::spelling(&key)
     }
 
