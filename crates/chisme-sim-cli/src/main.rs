@@ -1,6 +1,6 @@
 //! The program `chisme-sim`: simulates whole clusters under virtual time, on the terminal and in a browser.
 //!
-//! The simulator itself is the library `chisme-sim`.
+//! The simulator itself is the library `chisme-sim`, and the page is in `chisme-playground`.
 
 // The modules, from the bottom up. Each imports only lower layers (`tests/architecture`).
 
@@ -11,13 +11,10 @@ mod interrupt; // Ctrl-C
 // Layer 2: the input.
 mod scenarios; // finds scenarios by name, folder or path, and reads them
 
-// Layer 3: the page.
-mod playground; // its server, its simulations, and the page as a single file
-
-// Layer 4: the output.
+// Layer 3: the output.
 mod output; // tables, progress bars and reports
 
-// Layer 5: the commands.
+// Layer 4: the commands.
 mod commands;
 
 use std::process::ExitCode;
@@ -26,7 +23,7 @@ use chisme_terminal::{exit_code, out_if_read};
 use clap::Parser;
 
 use crate::args::{Cli, Command};
-use crate::commands::{list, replay, run, swarm};
+use crate::commands::{list, play, replay, run, swarm};
 use crate::scenarios::load;
 
 /// A large simulation mostly waits for memory. This allocator asks the kernel for huge pages, which shortens each wait.
@@ -39,7 +36,7 @@ fn main() -> ExitCode {
 
 fn run_command(command: Command) -> anyhow::Result<ExitCode> {
     match command {
-        Command::Play(args) => playground::play(&args),
+        Command::Play(args) => play::play(&args),
         Command::Run(args) => run::run(&args),
         Command::List(args) => list::list(&args),
         Command::Show { scenario, scenario_dir } => {

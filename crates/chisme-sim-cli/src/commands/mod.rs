@@ -1,6 +1,7 @@
 //! The commands of `chisme-sim`, one in each file.
 
 pub(crate) mod list;
+pub(crate) mod play;
 pub(crate) mod replay;
 pub(crate) mod run;
 pub(crate) mod swarm;

@@ -10,7 +10,6 @@ use chisme_sim::scenario::Scenario;
 use chisme_terminal::{UsageError, system};
 
 use crate::args::Report;
-use crate::playground;
 use crate::scenarios::replay_command::ReplayCommand;
 
 /// Checks before the first run that the requested report can be written.
@@ -66,7 +65,7 @@ pub(crate) fn write(
     let Some(path) = &report.path else { return Ok(()) };
     let command = replay.for_run(&run.point, run);
     let text = format!("{results}\nThe page shows this run: {command}\n");
-    write_file(path, &playground::report(&text, scenario, run)?)
+    write_file(path, &chisme_playground::report(&text, scenario, run)?)
 }
 
 pub(crate) fn write_file(path: &Path, text: &str) -> anyhow::Result<()> {

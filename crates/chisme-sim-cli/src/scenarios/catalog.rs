@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::{MAIN_SEPARATOR, Path, PathBuf};
 
+use chisme_scenarios::BUILT_IN;
 use chisme_terminal::UsageError;
 use walkdir::{DirEntry, WalkDir};
 
-use super::built_in::BUILT_IN;
 use crate::args::DEFAULT_DIR;
 
 /// The maximum number of folder levels below the folder of the scenarios.
@@ -116,9 +116,10 @@ impl Catalog {
             if found.depth() > MAX_DEPTH {
                 self.skip(root, path, &format!("more than {MAX_DEPTH} levels of folders"));
             }
-        } else if is_toml(path) {
+        } else if is_scenario(path) {
             let folder = relative(root, path).parent().unwrap_or(Path::new(""));
-            self.entries.push(Entry::file(&folder.to_string_lossy(), path));
+            let folder = folder.to_string_lossy().replace(MAIN_SEPARATOR, "/");
+            self.entries.push(Entry::file(&folder, path));
         }
     }
 
@@ -127,7 +128,7 @@ impl Catalog {
         let Some(cause) = error.io_error() else { return };
         let path = error.path().unwrap_or(root);
         let is_broken_link = cause.kind() == io::ErrorKind::NotFound;
-        if is_hidden(path) || (is_broken_link && !is_toml(path)) {
+        if is_hidden(path) || (is_broken_link && !is_scenario(path)) {
             return;
         }
         self.skip(root, path, &cause.to_string());
@@ -179,8 +180,9 @@ fn is_hidden(path: &Path) -> bool {
     path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."))
 }
 
-fn is_toml(path: &Path) -> bool {
-    path.extension().is_some_and(|extension| extension == "toml")
+fn is_scenario(path: &Path) -> bool {
+    // The folder of the built-in scenarios is a crate.
+    path.extension().is_some_and(|extension| extension == "toml") && !path.ends_with("Cargo.toml")
 }
 
 #[cfg(test)]

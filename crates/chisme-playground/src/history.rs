@@ -9,30 +9,30 @@ use chisme_sim::{Counts, HistoryPart, Live, describe_cause};
 use serde::Serialize;
 
 /// The maximum number of nodes that the page draws. It draws each of them, and each pair.
-pub(super) const MAX_NODES: usize = 64;
+pub(crate) const MAX_NODES: usize = 64;
 
 /// The maximum number of datagrams of one run in an answer.
 const MAX_FLIGHTS: usize = 100_000;
 
 /// What has happened in the runs of all detectors, which have the same faults.
 #[derive(Debug, Serialize)]
-pub(super) struct History {
-    pub(super) network: Network,
-    pub(super) faults: Vec<Fault>,
-    pub(super) runs: Vec<Part>,
+pub(crate) struct History {
+    pub(crate) network: Network,
+    pub(crate) faults: Vec<Fault>,
+    pub(crate) runs: Vec<Part>,
 }
 
 /// The network of a scenario while no fault changes it.
 #[derive(Clone, Debug, Serialize)]
-pub(super) struct Network {
-    pub(super) loss: f64,
+pub(crate) struct Network {
+    pub(crate) loss: f64,
     /// The latency in words.
-    pub(super) latency: String,
+    pub(crate) latency: String,
 }
 
 /// A fault, with the nodes that it affects.
 #[derive(Debug, Serialize)]
-pub(super) struct Fault {
+pub(crate) struct Fault {
     from: i64,
     /// None if it has no end, or none that is known yet.
     to: Option<i64>,
@@ -43,28 +43,28 @@ pub(super) struct Fault {
 
 /// A part of the history of one detector.
 #[derive(Debug, Default, Serialize)]
-pub(super) struct Part {
-    pub(super) detector: String,
+pub(crate) struct Part {
+    pub(crate) detector: String,
     /// Time, observer, member, the code of the new state, and the cause of a Down in words.
-    pub(super) changes: Vec<(i64, usize, usize, u8, Option<String>)>,
+    pub(crate) changes: Vec<(i64, usize, usize, u8, Option<String>)>,
     /// Time, node, and the code of the new state.
     processes: Vec<(i64, usize, u8)>,
     /// Time of sending and of arrival, sender, receiver, and kind.
-    pub(super) flights: Vec<(i64, Option<i64>, usize, usize, &'static str)>,
+    pub(crate) flights: Vec<(i64, Option<i64>, usize, usize, &'static str)>,
     /// Time, receiver, sender, and the number of a message, or none if messages are missing.
     receipts: Vec<(i64, usize, usize, Option<u64>)>,
     /// The counters at these times.
-    pub(super) counts: Vec<(i64, Counts)>,
+    pub(crate) counts: Vec<(i64, Counts)>,
     /// Why the run has ended early.
     ended: Option<String>,
 }
 
 /// The nodes that the page draws, sorted. It numbers them by their places in this list.
-pub(super) struct ShownNodes(pub(super) Vec<usize>);
+pub(crate) struct ShownNodes(pub(crate) Vec<usize>);
 
 impl ShownNodes {
     /// Chooses nodes of a run: all if there are few, otherwise first those that faults affect.
-    pub(super) fn of(run: &Live, count: usize) -> Self {
+    pub(crate) fn of(run: &Live, count: usize) -> Self {
         let mut shown = BTreeSet::new();
         for fault in run.faults() {
             // A fault of many nodes would leave no place for others.
@@ -87,7 +87,7 @@ impl ShownNodes {
 }
 
 impl Network {
-    pub(super) fn of(scenario: &Scenario) -> Self {
+    pub(crate) fn of(scenario: &Scenario) -> Self {
         let link = &scenario.network;
         let latency = match link.latency {
             Some(latency) => latency.to_string(),
@@ -98,7 +98,7 @@ impl Network {
 }
 
 /// Returns the faults of a run, as far as they are known.
-pub(super) fn faults_of(run: &Live, shown: &ShownNodes) -> Vec<Fault> {
+pub(crate) fn faults_of(run: &Live, shown: &ShownNodes) -> Vec<Fault> {
     let mut faults = Vec::new();
     for span in run.faults() {
         let mut nodes = Vec::new();
@@ -120,7 +120,7 @@ pub(super) fn faults_of(run: &Live, shown: &ShownNodes) -> Vec<Fault> {
 
 impl Part {
     /// Runs until `to`, and returns what happens. The counters are read each time that `interval` has passed.
-    pub(super) fn of(
+    pub(crate) fn of(
         detector: &str,
         run: &mut Live,
         to: Duration,
@@ -179,7 +179,7 @@ impl Part {
     }
 
     /// Returns the time of the last datagram, if there was no place for later ones.
-    pub(super) fn flights_end(&self) -> Option<Duration> {
+    pub(crate) fn flights_end(&self) -> Option<Duration> {
         if self.flights.len() < MAX_FLIGHTS {
             return None;
         }
@@ -188,7 +188,7 @@ impl Part {
     }
 }
 
-pub(super) fn micros(time: Duration) -> i64 {
+pub(crate) fn micros(time: Duration) -> i64 {
     i64::try_from(time.as_micros()).unwrap_or(i64::MAX)
 }
 

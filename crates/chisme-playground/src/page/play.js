@@ -1,9 +1,10 @@
-// The page describes an experiment: the cluster, and the faults with their times. The server simulates it, and returns
+// The page describes an experiment: the cluster, and the faults with their times. The engine simulates it, and returns
 // what happens from one moment to the next. The same experiment always has the same history, so the page can show each
 // past moment, and a fault that is added or removed changes only what comes after it. Times are in microseconds.
 //
-// A report is this page with a history inside. It has no server, and no controls that need one.
+// A report is this page with a history inside. It has no engine, and no controls that need one.
 
+import { request } from "./engine.js";
 import { History, SECOND, inSeconds, name, setNames } from "./history.js";
 import { cellAt, describeCell, drawFlights, drawMap, drawNodes, drawTrack, placesOf } from "./picture.js";
 
@@ -39,7 +40,7 @@ const capitalised = (text) => text[0].toUpperCase() + text.slice(1);
 const inPercent = (part) => Math.round(part * 1000) / 10;
 const isOpen = (fault) => FAULTS[fault.kind].lasts && fault.lasts === undefined;
 
-/** What the server would answer, if this page is a report. */
+/** What the engine would answer, if this page is a report. */
 const saved = JSON.parse(byId("saved")?.textContent ?? "null");
 
 function element(tag, attributes, ...content) {
@@ -48,10 +49,10 @@ function element(tag, attributes, ...content) {
   return made;
 }
 
-/** What the server offers: scenarios, detectors, limits, and the first experiment. */
+/** What the engine offers: scenarios, detectors, limits, and the first experiment. */
 let offer;
 let experiment = { scenario: "", set: {}, nodes: 12, seed: 1, detectors: ["chisme"], faults: [] };
-/** The last experiment that the server has accepted. */
+/** The last experiment that the engine has accepted. */
 let accepted;
 /** One for each detector. */
 let histories = [];
@@ -61,7 +62,7 @@ let chosen = 0;
 let cell;
 /** The network of the scenario, without faults. */
 let network = { loss: 0, latency: "" };
-/** All faults as the server reads them, those of the scenario too, with the ends and the nodes that the page shows. */
+/** All faults as the engine reads them, those of the scenario too, with the ends and the nodes that the page shows. */
 let planned = [];
 const selected = new Set();
 
@@ -72,13 +73,13 @@ let playing = true;
 let speed = 1;
 /** Increases with each change of the experiment. Answers about an older one are ignored. */
 let version = 0;
-/** The version that the server has refused, or could not be asked about. */
+/** The version that the engine has refused, or could not be asked about. */
 let refused;
 let asking = false;
 
-// ---- The server
+// ---- The engine
 
-/** Returns the experiment as the server reads it. Open faults last until `closed`, if that is given. */
+/** Returns the experiment as the engine reads it. Open faults last until `closed`, if that is given. */
 function requested(closed) {
   const faults = experiment.faults.map((fault) => {
     const { at, kind, nodes, is } = fault;
@@ -87,12 +88,6 @@ function requested(closed) {
     return { at: `${at}us`, ...(lasts === undefined ? {} : { for: `${lasts}us` }), ...FAULTS[kind].table(group, is) };
   });
   return { ...experiment, faults };
-}
-
-async function post(path, body) {
-  const answer = await fetch(path, { method: "POST", body: JSON.stringify(body) });
-  if (!answer.ok) throw new Error((await answer.json()).error);
-  return answer;
 }
 
 function complain(text) {
@@ -107,7 +102,7 @@ async function ask(until) {
   const turn = version;
   const to = saved ? offer.longest : Math.min(Math.ceil(until), Math.max(end, 0) + LONGEST_PART, offer.longest);
   try {
-    const answer = saved?.history ?? await (await post("run", { experiment: requested(), from: end, to })).json();
+    const answer = saved?.history ?? JSON.parse(await request("run", { experiment: requested(), from: end, to }));
     if (turn !== version) return;
     planned = answer.faults.map(asShown);
     if (!histories.length) histories = answer.runs.map((run) => new History(run.detector, experiment.nodes));
@@ -122,7 +117,7 @@ async function ask(until) {
     arrange();
   } catch (error) {
     if (turn !== version) return;
-    complain(error instanceof TypeError ? "The simulator does not answer. Is `chisme-sim play` still running?" : error.message);
+    complain(error.message);
     if (accepted && JSON.stringify(accepted) !== JSON.stringify(experiment)) {
       experiment = structuredClone(accepted);
       changed(end + 1);
@@ -135,7 +130,7 @@ async function ask(until) {
   }
 }
 
-/** Returns a fault of the server with the end and the nodes that the page shows. */
+/** Returns a fault of the engine with the end and the nodes that the page shows. */
 function asShown(fault, _, all) {
   const { kind, from, to, nodes } = fault;
   if (kind === "crash") {
@@ -206,7 +201,7 @@ function endFaults(kind, nodes, later = 0) {
   return since;
 }
 
-/** Returns whether a node has a process. What the last faults do is known before the server has told it. */
+/** Returns whether a node has a process. What the last faults do is known before the engine has told it. */
 function isRunning(node) {
   const isLast = ({ at, kind, nodes }) => at <= now && ["kill", "leave", "restart"].includes(kind) && nodes.includes(node);
   const last = experiment.faults.findLast(isLast);
@@ -398,7 +393,7 @@ function newCard(place) {
 let told;
 function drawStory() {
   const faults = planned.filter((fault) => fault.from <= now && !TOLD_BY_EFFECT.includes(fault.kind)).flatMap(({ from, to, kind, label }) => {
-    // The server does not know that the page shows the loss together with that of the scenario.
+    // The engine does not know that the page shows the loss together with that of the scenario.
     const own = kind === "link" && experiment.faults.find((fault) => fault.kind === kind && fault.at === from);
     const words = own ? describeLink(own.is) : label;
     return [{ at: from, text: `${capitalised(words)}.` }, ...(to !== null && from < to && to <= now ? [{ at: to, text: `No longer: ${words}.` }] : [])];
@@ -501,10 +496,9 @@ function play(is) {
   remember();
 }
 
-async function download(path, request, file, kind) {
+async function download(path, content, file, kind) {
   try {
-    const answer = await post(path, request);
-    const address = URL.createObjectURL(new Blob([await answer.text()], { type: kind }));
+    const address = URL.createObjectURL(new Blob([await request(path, content)], { type: kind }));
     element("a", { href: address, download: file }).click();
     setTimeout(() => URL.revokeObjectURL(address), 10_000);
   } catch (error) {
@@ -513,7 +507,7 @@ async function download(path, request, file, kind) {
 }
 
 async function start() {
-  offer = saved?.offer ?? await (await fetch("offer")).json();
+  offer = saved?.offer ?? JSON.parse(await request("offer"));
   experiment = { ...experiment, ...offer.experiment };
   if (saved) {
     setNames(saved.names);
@@ -621,4 +615,4 @@ function listen() {
   });
 }
 
-start();
+start().catch((error) => complain(error.message));

@@ -1,16 +1,16 @@
-//! The built-in scenarios: the files of the folder `simulations` at build time.
+//! The scenarios that are built into `chisme-sim` and the playground: the files of this folder at build time.
 //!
-//! The crate has a link to that folder, so that its package contains them.
+//! The folder is a crate because a package can only contain files below its manifest.
 
 /// Lists paths, each with the text of its file.
 macro_rules! scenarios {
     ($($name:literal,)*) => {
-        &[$(($name, include_str!(concat!("../../simulations/", $name, ".toml"))),)*]
+        &[$(($name, include_str!(concat!($name, ".toml"))),)*]
     };
 }
 
-/// The built-in scenarios, sorted by folder and name.
-pub(super) const BUILT_IN: &[(&str, &str)] = scenarios![
+/// The path of each scenario, such as `partitions/bridge`, and its text. Sorted by folder and name.
+pub const BUILT_IN: &[(&str, &str)] = scenarios![
     "crashes/crash-all-but-one",
     "crashes/crash-most",
     "crashes/crash-one",

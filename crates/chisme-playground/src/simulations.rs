@@ -5,21 +5,19 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context, ensure};
 use chisme_sim::scenario::{Scenario, ScenarioError};
 use chisme_sim::{Live, Point};
 use serde::Deserialize;
 use toml::{Table, Value};
 
-use super::experiment::{COUNTER_INTERVAL, DETECTORS, Detector, Experiment};
-use super::history::{History, MAX_NODES, Network, Part, ShownNodes, faults_of, micros};
-use super::page;
-
-/// The maximum number of faults that the page adds.
-const MAX_FAULTS: usize = 500;
+use crate::experiment::{
+    COUNTER_INTERVAL, DETECTORS, Detector, Experiment, MAX_FAULTS, RequestError,
+};
+use crate::history::{History, MAX_NODES, Network, Part, ShownNodes, faults_of, micros};
+use crate::page;
 
 /// The maximum virtual duration.
-pub(super) const MAX_DURATION: Duration = Duration::from_secs(60 * 60);
+pub(crate) const MAX_DURATION: Duration = Duration::from_secs(60 * 60);
 
 /// The maximum number of paused simulations. Others start again from the beginning when they are needed.
 const MAX_PAUSED: usize = 4;
@@ -27,7 +25,7 @@ const MAX_PAUSED: usize = 4;
 /// A request for the history of an experiment from one moment to another, in microseconds.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Request {
+pub(crate) struct Request {
     experiment: Experiment,
     /// The end of the history that the page has, or -1 if it has none.
     from: i64,
@@ -35,7 +33,7 @@ pub(super) struct Request {
 }
 
 /// The simulations of all pages.
-pub(super) struct Simulations {
+pub(crate) struct Simulations {
     /// The scenarios that an experiment can begin with.
     scenarios: BTreeMap<String, Scenario>,
     /// The latest one is the last. Its lock is held during all work, so that pages wait for each other.
@@ -51,18 +49,14 @@ struct Simulation {
 }
 
 /// Returns a scenario with other settings, at the first point of its grid.
-pub(super) fn changed(scenario: &Scenario, set: &Point) -> Result<Scenario, ScenarioError> {
+pub(crate) fn changed(scenario: &Scenario, set: &Point) -> Result<Scenario, ScenarioError> {
     let scenario = scenario.with(set)?;
     scenario.at(&scenario.points().remove(0))
 }
 
 impl Simulations {
-    pub(super) const fn new(scenarios: BTreeMap<String, Scenario>) -> Self {
+    pub(crate) const fn new(scenarios: BTreeMap<String, Scenario>) -> Self {
         Self { scenarios, paused: Mutex::new(Vec::new()) }
-    }
-
-    pub(super) fn scenarios(&self) -> impl Iterator<Item = &Scenario> {
-        self.scenarios.values()
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<Simulation>> {
@@ -71,11 +65,15 @@ impl Simulations {
 
     /// Simulates a part of an experiment. If no simulation of it is paused at `from`, another one starts from the
     /// beginning: the same experiment always has the same history.
-    pub(super) fn history(&self, request: Request) -> anyhow::Result<History> {
+    pub(crate) fn history(&self, request: Request) -> Result<History, RequestError> {
         let Request { experiment, from, to } = request;
         let to = Duration::from_micros(to);
-        ensure!(to <= MAX_DURATION, "the playground ends after one hour");
-        ensure!(from <= micros(to), "the requested part ends before it starts");
+        if to > MAX_DURATION {
+            return Err(RequestError::TooLong);
+        }
+        if from > micros(to) {
+            return Err(RequestError::EndBeforeStart);
+        }
         let mut paused = self.lock();
         let place = paused.iter().position(|one| one.at == from && one.experiment == experiment);
         let mut simulation = match place {
@@ -90,7 +88,7 @@ impl Simulations {
     }
 
     /// Starts an experiment, and simulates what the page knows already: nothing if `from` is negative.
-    fn start(&self, experiment: Experiment, from: i64) -> anyhow::Result<Simulation> {
+    fn start(&self, experiment: Experiment, from: i64) -> Result<Simulation, RequestError> {
         let mut network = None;
         let mut runs = Vec::new();
         for detector in &experiment.detectors {
@@ -98,7 +96,7 @@ impl Simulations {
             network.get_or_insert(Network::of(&scenario));
             runs.push(Live::new(&scenario, experiment.seed)?);
         }
-        let network = network.context("there is no detector")?;
+        let network = network.ok_or(RequestError::NoDetector)?;
         let mut simulation = Simulation { experiment, network, at: -1, runs };
         if let Ok(from) = u64::try_from(from) {
             simulation.advance_to(Duration::from_micros(from));
@@ -107,24 +105,28 @@ impl Simulations {
     }
 
     /// Returns the scenario of an experiment, with the settings of a detector.
-    fn scenario(&self, experiment: &Experiment, detector: &str) -> anyhow::Result<Scenario> {
-        ensure!(
-            (3..=MAX_NODES).contains(&experiment.nodes),
-            "a cluster has 3 to {MAX_NODES} nodes"
-        );
-        ensure!(experiment.faults.len() <= MAX_FAULTS, "at most {MAX_FAULTS} faults are possible");
-        ensure!(experiment.detectors.len() <= DETECTORS.len(), "there are too many detectors");
-        let name = &experiment.scenario;
-        let base = self.scenarios.get(name).with_context(|| {
-            format!("there is no scenario {name:?} here: start `chisme-sim play` with its file")
-        })?;
+    fn scenario(&self, experiment: &Experiment, detector: &str) -> Result<Scenario, RequestError> {
+        if !(3..=MAX_NODES).contains(&experiment.nodes) {
+            return Err(RequestError::NodeCount);
+        }
+        if experiment.faults.len() > MAX_FAULTS {
+            return Err(RequestError::TooManyFaults);
+        }
+        if experiment.detectors.len() > DETECTORS.len() {
+            return Err(RequestError::TooManyDetectors);
+        }
+        let Some(base) = self.scenarios.get(&experiment.scenario) else {
+            return Err(RequestError::UnknownScenario(experiment.scenario.clone()));
+        };
         let base = changed(base, &experiment.set)?;
-        ensure!(base.swarm.is_none(), "random scenarios cannot be played");
+        if base.swarm.is_some() {
+            return Err(RequestError::RandomScenario);
+        }
         let mut faults = faults(&base);
         faults.extend(experiment.faults.iter().cloned().map(Value::Table));
         // The expectations of the scenario are for its own nodes and faults.
         let mut point = BTreeMap::from([
-            ("nodes.count".to_owned(), Value::Integer(i64::try_from(experiment.nodes)?)),
+            ("nodes.count".to_owned(), Value::Integer(experiment.nodes as i64)),
             ("fault".to_owned(), Value::Array(faults)),
             ("all_faults_happen".to_owned(), Value::Boolean(false)),
             ("expect".to_owned(), Value::Table(Table::new())),
@@ -138,8 +140,8 @@ impl Simulations {
     }
 
     /// Returns the text of a scenario file that repeats an experiment.
-    pub(super) fn save(&self, experiment: &Experiment) -> anyhow::Result<String> {
-        let detector = experiment.detectors.first().context("there is no detector")?;
+    pub(crate) fn save(&self, experiment: &Experiment) -> Result<String, RequestError> {
+        let detector = experiment.detectors.first().ok_or(RequestError::NoDetector)?;
         let seed = experiment.seed.to_string();
         let about = [
             ("why", "A session in the playground."),
@@ -164,7 +166,7 @@ impl Simulations {
     }
 
     /// Returns a page that shows an experiment until a moment, and needs no server.
-    pub(super) fn report(&self, request: Request) -> anyhow::Result<String> {
+    pub(crate) fn report(&self, request: Request) -> Result<String, RequestError> {
         let text = self.save(&request.experiment)?;
         let length = Duration::from_micros(request.to);
         let mut experiment = request.experiment.clone();
@@ -192,25 +194,29 @@ fn faults(scenario: &Scenario) -> Vec<Value> {
 }
 
 impl Simulation {
-    /// Runs all detectors, each in a thread of its own, and returns what happens.
+    /// Runs all detectors, and returns what happens.
     fn advance_to(&mut self, to: Duration) -> History {
         self.at = micros(to);
         let shown = &ShownNodes((0..self.experiment.nodes).collect());
-        let mut parts = Vec::new();
-        thread::scope(|scope| {
-            let mut threads = Vec::new();
-            for (run, detector) in self.runs.iter_mut().zip(&self.experiment.detectors) {
-                threads.push(
-                    scope.spawn(move || Part::of(detector, run, to, COUNTER_INTERVAL, shown)),
-                );
-            }
-            for thread in threads {
-                parts.push(thread.join().expect("a run catches its panics"));
-            }
-        });
+        let mut jobs = Vec::new();
+        for (run, detector) in self.runs.iter_mut().zip(&self.experiment.detectors) {
+            jobs.push(move || Part::of(detector, run, to, COUNTER_INTERVAL, shown));
+        }
+        let parts = run_all(jobs);
         let faults = faults_of(&self.runs[0], shown);
         History { network: self.network.clone(), faults, runs: parts }
     }
+}
+
+/// Runs each job in its own thread, or one after another where there are no threads, as in a browser.
+fn run_all(jobs: Vec<impl FnMut() -> Part + Send>) -> Vec<Part> {
+    if thread::available_parallelism().is_err() {
+        return jobs.into_iter().map(|mut job| job()).collect();
+    }
+    thread::scope(|scope| {
+        let threads: Vec<_> = jobs.into_iter().map(|job| scope.spawn(job)).collect();
+        threads.into_iter().map(|thread| thread.join().expect("a run catches its panics")).collect()
+    })
 }
 
 #[cfg(test)]

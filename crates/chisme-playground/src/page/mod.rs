@@ -1,28 +1,33 @@
-//! The page: as the server sends it, and as a single file with a history inside.
+//! The page: as separate files for a server, and as a single file with the engine or a history inside.
+//!
+//! `play.js` has the controls, `history.js` the data from the simulator, and `picture.js` the drawings. `engine.js` sends
+//! requests to the server, or to `worker.js`, which runs the WebAssembly module.
 
 use std::time::Duration;
 
 use chisme_sim::Live;
 use chisme_sim::Point;
 use chisme_sim::outcome::Outcome;
-use chisme_sim::scenario::{DetectorMode, Scenario};
+use chisme_sim::scenario::{DetectorMode, Scenario, ScenarioError};
 use serde_json::{Value, json};
 
-use super::experiment::{COUNTER_INTERVAL, DETECTORS, Experiment};
-use super::history::{History, MAX_NODES, Network, Part, ShownNodes, faults_of};
+use crate::experiment::{COUNTER_INTERVAL, DETECTORS, Experiment};
+use crate::history::{History, MAX_NODES, Network, Part, ShownNodes, faults_of};
 
-pub(super) const PAGE: &str = include_str!("page.html");
-pub(super) const STYLE: &str = include_str!("play.css");
+pub(crate) const PAGE: &str = include_str!("page.html");
+pub(crate) const STYLE: &str = include_str!("play.css");
 /// The modules of the page. Each of them imports only those before it.
-pub(super) const HISTORY: &str = include_str!("history.js");
-pub(super) const PICTURE: &str = include_str!("picture.js");
-pub(super) const PLAY: &str = include_str!("play.js");
+pub(crate) const ENGINE: &str = include_str!("engine.js");
+pub(crate) const HISTORY: &str = include_str!("history.js");
+pub(crate) const PICTURE: &str = include_str!("picture.js");
+pub(crate) const PLAY: &str = include_str!("play.js");
+const WORKER: &str = include_str!("worker.js");
 
 /// The number of times at which a report has the counters of a long run.
 const MAX_COUNTS: u32 = 1_000;
 
 /// Returns what the page needs before it asks for a history: the experiment that it begins with, and what users can choose.
-pub(super) fn offer(experiment: &Experiment, scenarios: &[Value], longest: Duration) -> Value {
+pub(crate) fn offer(experiment: &Experiment, scenarios: &[Value], longest: Duration) -> Value {
     let mut detectors = Vec::new();
     for one in &DETECTORS {
         detectors.push(json!({ "name": one.name, "title": one.title }));
@@ -33,8 +38,22 @@ pub(super) fn offer(experiment: &Experiment, scenarios: &[Value], longest: Durat
     })
 }
 
+/// Returns the playground as a single file that needs no server and no network.
+///
+/// `module` is this crate compiled to WebAssembly, compressed with gzip, and encoded in Base64. The script `build` makes it.
+pub fn single_file(module: &str) -> String {
+    let data = format!(
+        "<script type=\"text/plain\" id=\"module\">{module}</script>\n\
+         <script type=\"text/plain\" id=\"worker\">{WORKER}</script>"
+    );
+    inline(PAGE, &data)
+}
+
 /// Simulates a run again, and returns a page that shows it below a text.
-pub(crate) fn report(text: &str, scenario: &Scenario, run: &Outcome) -> anyhow::Result<String> {
+///
+/// # Errors
+/// [`ScenarioError`] if `run` is not a run of this scenario.
+pub fn report(text: &str, scenario: &Scenario, run: &Outcome) -> Result<String, ScenarioError> {
     let scenario = scenario.at(&run.point)?.drawn(run.seed)?;
     let mut live = Live::new(&scenario, run.seed)?;
     let length = Duration::from_secs_f64(run.virtual_seconds).saturating_sub(live.start());
@@ -72,7 +91,7 @@ pub(crate) fn report(text: &str, scenario: &Scenario, run: &Outcome) -> anyhow::
 }
 
 /// Returns the page as a single file that needs no server. It shows a history below a text.
-pub(super) fn with_history(
+pub(crate) fn with_history(
     text: &str,
     experiment: &Experiment,
     names: Vec<String>,
@@ -88,30 +107,27 @@ pub(super) fn with_history(
         scenario => escape(scenario),
     };
     let text = escape(text);
-    let script = [HISTORY, PICTURE, PLAY].map(without_imports).concat();
-    let mut page = PAGE.to_owned();
-    for (place, content) in [
-        ("<title>chisme playground</title>", format!("<title>{title} · chisme</title>")),
-        (r#"<link rel="stylesheet" href="play.css">"#, format!("<style>{STYLE}</style>")),
-        ("<body>", r#"<body class="saved">"#.to_owned()),
-        (
-            "<!-- The results in a report -->",
-            format!(
-                r#"<section id="results"><h2>{title}</h2><pre tabindex="0">{text}</pre></section>"#
-            ),
-        ),
-        (
-            r#"<script type="module" src="play.js"></script>"#,
-            format!(
-                "<script type=\"application/json\" id=\"saved\">{saved}</script>\n\
-                 <script type=\"module\">{script}</script>"
-            ),
-        ),
-    ] {
-        assert!(page.contains(place), "the page has no {place}");
-        page = page.replacen(place, &content, 1);
-    }
-    page
+    let results = format!(
+        r#"<section id="results"><h2>{title}</h2><pre tabindex="0">{text}</pre></section>"#
+    );
+    let page = replace(PAGE, "<title>chisme playground", &format!("<title>{title} · chisme"));
+    let page = replace(&page, "<body>", r#"<body class="saved">"#);
+    let page = replace(&page, "<!-- The results in a report -->", &results);
+    inline(&page, &format!(r#"<script type="application/json" id="saved">{saved}</script>"#))
+}
+
+/// Puts the style and the scripts into the page, with the elements `data` that the scripts read.
+fn inline(page: &str, data: &str) -> String {
+    let style = format!("<style>{STYLE}</style>");
+    let script = [ENGINE, HISTORY, PICTURE, PLAY].map(without_imports).concat();
+    let script = format!("{data}\n<script type=\"module\">{script}</script>");
+    let page = replace(page, r#"<link rel="stylesheet" href="play.css">"#, &style);
+    replace(&page, r#"<script type="module" src="play.js"></script>"#, &script)
+}
+
+fn replace(page: &str, place: &str, content: &str) -> String {
+    assert!(page.contains(place), "the page has no {place}");
+    page.replacen(place, content, 1)
 }
 
 /// Escapes a text for an element.

@@ -1,0 +1,29 @@
+//! The playground: a web page on which people break a simulated cluster by hand, and the engine behind the page.
+//!
+//! The page sends an experiment, and gets its history from [`Playground::respond`]. This crate does not know how a
+//! request travels: `chisme-sim play` receives it by HTTP, and the [`single_file`] passes it to a WebAssembly module.
+//! A [`report`] is the same page with a history inside, and needs no engine.
+
+// The modules, from the bottom up. Each imports only lower layers (`tests/architecture`).
+
+// Layer 1: what the page gets.
+mod history; // what has happened in a run
+
+// Layer 2: what the page sends.
+mod experiment; // a cluster, its faults and the detectors; why an experiment is refused
+
+// Layer 3: the page.
+mod page; // its HTML, style and scripts, as separate files and as a single file
+
+// Layer 4: the engine.
+mod simulations; // runs experiments, and pauses them between requests
+
+// Layer 5: the requests of the page.
+mod playground; // what the page offers, and the response to each request
+
+// Layer 6: the engine in a browser.
+#[cfg(target_family = "wasm")]
+mod wasm; // the exports of the WebAssembly module
+
+pub use page::{report, single_file};
+pub use playground::{Playground, Response, Start, StartError};
