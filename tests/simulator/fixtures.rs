@@ -53,6 +53,7 @@ impl ScenarioDir {
 pub(crate) const MISSED: &str = "\n[expect]\nconverged_within = \"1ms\"\n";
 
 /// Runs the first command after `again:` in a text with a shell.
+#[cfg(unix)]
 #[track_caller]
 pub(crate) fn run_printed_command(text: &str) -> Run {
     let command = text.lines().find_map(|line| line.trim().strip_prefix("again: chisme-sim "));

@@ -7,22 +7,27 @@
 #[allow(dead_code)]
 #[path = "../harness"]
 mod harness {
+    #[cfg(unix)]
     pub(crate) mod browser;
-    mod needs;
+    #[cfg(unix)]
+    pub(crate) mod needs;
+    #[cfg(unix)]
     pub(crate) mod program;
     pub(crate) mod run;
     pub(crate) mod turn;
     pub(crate) mod wait;
 }
 
-mod ctrl_c;
 mod fixtures;
+#[cfg(target_os = "linux")]
+mod linux;
 mod list;
-mod playground;
 mod replay;
 mod run;
 mod scenario_lookup;
 mod swarm;
+#[cfg(unix)]
+mod unix;
 
 /// Returns the path of the program under test. It uses all processors, so this waits for the turn of the test.
 fn chisme_sim() -> &'static str {

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::fixtures::{MISSED, SPLIT, ScenarioDir, run_printed_command};
+use super::fixtures::{MISSED, SPLIT, ScenarioDir};
 
 #[test]
 fn replay_repeats_run_in_detail() {
@@ -20,34 +20,6 @@ fn replay_repeats_run_in_detail() {
     let before = told.split("fault: ").next().unwrap_or_default();
     assert!(before.ends_with("0.000000 s  8 nodes begin acquainted\n    5.000000 s  "), "{told}");
     assert!(told.contains("n0: alive n4"), "when the cut heals: {told}");
-}
-
-#[test]
-fn printed_command_repeats_failure() {
-    let place = ScenarioDir::with(SPLIT);
-    let odd = place.file("an odd' file.toml");
-    std::fs::write(&odd, SPLIT).expect("written");
-    let odd = odd.to_str().expect("text");
-    let changes =
-        ["--seeds", "3", "--set", "expect.converged_within=1ms", "--set", "nodes.count=6"];
-    for word in ["split", odd] {
-        let run = place.sim(&[&["run", word][..], &changes].concat());
-        assert_eq!(run.status, Some(1), "{run}");
-        let repeated = run_printed_command(&run.stderr);
-        assert_eq!(repeated.status, Some(1), "{repeated}");
-        assert!(repeated.stdout.contains("seed 3: missed: converged"), "{repeated}");
-        assert_eq!(run_printed_command(&repeated.stdout).status, Some(1), "a replay says it too");
-    }
-    let page = place.file("r.html");
-    let report = ["--report", page.to_str().expect("text")];
-    place.sim(&[&["run", "split"][..], &changes, &report].concat());
-    let page = std::fs::read_to_string(&page).expect("a page");
-    assert!(page.contains("--set expect.converged_within=1ms --set nodes.count=6"));
-    assert!(page.contains(&format!("--dir {}", place.0.path().display())));
-    // The values of the grid replace those of the scenario.
-    let grid = ScenarioDir::with(&format!("{SPLIT}{MISSED}\n[grid]\n'nodes.count' = [4]\n"));
-    let run = grid.sim(&["run", "split", "--seeds", "1"]);
-    assert_eq!((run.status, run_printed_command(&run.stderr).status), (Some(1), Some(1)), "{run}");
 }
 
 #[test]
@@ -84,4 +56,45 @@ fn shrunk_scenario_is_printed_and_replayable() {
     let target = "\n[[target]]\nexpect = { converged_within = \"1ms\" }\n";
     let missed = ScenarioDir::with(&format!("{SPLIT}{target}")).sim(&["run", "split", "--shrink"]);
     assert!(missed.status == Some(1) && missed.stderr.contains("nothing to shrink"), "{missed}");
+}
+
+#[cfg(unix)]
+mod unix {
+    use crate::fixtures::{MISSED, SPLIT, ScenarioDir, run_printed_command};
+
+    #[test]
+    fn printed_command_repeats_failure() {
+        let place = ScenarioDir::with(SPLIT);
+        let odd = place.file("an odd' file.toml");
+        std::fs::write(&odd, SPLIT).expect("written");
+        let odd = odd.to_str().expect("text");
+        let changes =
+            ["--seeds", "3", "--set", "expect.converged_within=1ms", "--set", "nodes.count=6"];
+        for word in ["split", odd] {
+            let run = place.sim(&[&["run", word][..], &changes].concat());
+            assert_eq!(run.status, Some(1), "{run}");
+            let repeated = run_printed_command(&run.stderr);
+            assert_eq!(repeated.status, Some(1), "{repeated}");
+            assert!(repeated.stdout.contains("seed 3: missed: converged"), "{repeated}");
+            assert_eq!(
+                run_printed_command(&repeated.stdout).status,
+                Some(1),
+                "a replay says it too"
+            );
+        }
+        let page = place.file("r.html");
+        let report = ["--report", page.to_str().expect("text")];
+        place.sim(&[&["run", "split"][..], &changes, &report].concat());
+        let page = std::fs::read_to_string(&page).expect("a page");
+        assert!(page.contains("--set expect.converged_within=1ms --set nodes.count=6"));
+        assert!(page.contains(&format!("--dir {}", place.0.path().display())));
+        // The values of the grid replace those of the scenario.
+        let grid = ScenarioDir::with(&format!("{SPLIT}{MISSED}\n[grid]\n'nodes.count' = [4]\n"));
+        let run = grid.sim(&["run", "split", "--seeds", "1"]);
+        assert_eq!(
+            (run.status, run_printed_command(&run.stderr).status),
+            (Some(1), Some(1)),
+            "{run}"
+        );
+    }
 }

@@ -122,13 +122,6 @@ fn closed_stdout_changes_no_result() {
 }
 
 #[test]
-fn failed_write_is_an_error() {
-    let place = ScenarioDir::with(SPLIT);
-    let full = place.sim(&["run", "split", "--seeds", "1", "--report", "/dev/full"]);
-    assert!(full.status == Some(1) && full.stderr.contains("/dev/full"), "{full}");
-}
-
-#[test]
 fn excessive_numbers_are_rejected() {
     let place = ScenarioDir::with(SPLIT);
     let refused = |args: &[&str], quote: &str| {
@@ -140,4 +133,16 @@ fn excessive_numbers_are_rejected() {
     refused(&["--jobs", "0"], "jobs: at least 1");
     let endless = ScenarioDir::with(&SPLIT.replace("1..3", "1..9223372036854775807"));
     endless.sim(&["run", "split"]).expect_refused(&["split", "1000000", "--seeds"]);
+}
+
+#[cfg(target_os = "linux")]
+mod linux {
+    use crate::fixtures::{SPLIT, ScenarioDir};
+
+    #[test]
+    fn failed_write_is_an_error() {
+        let place = ScenarioDir::with(SPLIT);
+        let full = place.sim(&["run", "split", "--seeds", "1", "--report", "/dev/full"]);
+        assert!(full.status == Some(1) && full.stderr.contains("/dev/full"), "{full}");
+    }
 }

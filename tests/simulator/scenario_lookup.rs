@@ -134,15 +134,6 @@ fn typo_gets_a_suggestion() {
 }
 
 #[test]
-fn link_loops_are_ignored_and_depth_is_limited() {
-    let own = Workspace::with(&["my/a/one", "deep/top", "deep/1/2/3/4/5/6/7/8/9/far"]);
-    std::os::unix::fs::symlink("..", own.0.path().join("my/a/up")).expect("a link");
-    assert_eq!(own.ran("my"), ["one"]);
-    own.sim("run deep").expect_refused(&["8/9", "more than 8 levels"]);
-    assert_eq!(own.ran("top --dir deep"), ["top"]);
-}
-
-#[test]
 fn command_printed_for_a_scenario_of_a_folder_repeats_its_failure() {
     let own = Workspace::with(&["my/a/x", "my/b/x"]);
     for folder in ["a --dir my", "my/a"] {
@@ -167,4 +158,18 @@ fn list_groups_by_folder() {
     let json: serde_json::Value = serde_json::from_str(&json).expect("it is JSON");
     let folder = &json["folders"][1];
     assert_eq!((&folder["folder"], &folder["scenarios"][1]["name"]), (&"a".into(), &"two".into()));
+}
+
+#[cfg(unix)]
+mod unix {
+    use super::Workspace;
+
+    #[test]
+    fn link_loops_are_ignored_and_depth_is_limited() {
+        let own = Workspace::with(&["my/a/one", "deep/top", "deep/1/2/3/4/5/6/7/8/9/far"]);
+        std::os::unix::fs::symlink("..", own.0.path().join("my/a/up")).expect("a link");
+        assert_eq!(own.ran("my"), ["one"]);
+        own.sim("run deep").expect_refused(&["8/9", "more than 8 levels"]);
+        assert_eq!(own.ran("top --dir deep"), ["top"]);
+    }
 }

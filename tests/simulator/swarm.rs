@@ -4,34 +4,9 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use super::fixtures::{SPLIT, ScenarioDir, run_printed_command};
+use super::fixtures::{SPLIT, ScenarioDir};
 use crate::chisme_sim;
 use crate::harness::run::{Run, clean};
-
-/// Ranges for which every random scenario fails, because no cluster converges within 10 ms.
-const FAILING_SWARM: &str = "why = 'a'\nexpected = 'b'\nsource = 'c'\nliveness = '10ms'\n\
-    [swarm]\nnodes = '4..6'\nfaults = '1..2'\nbegin_within = '5s'\nlast_at_most = '5s'\n";
-
-#[test]
-fn swarm_failure_is_printed_if_unwritable() {
-    let place = ScenarioDir::with(FAILING_SWARM);
-    let folder = place.file("f f");
-    let swarm = ["swarm", "split", "--jobs", "1", "--failures"];
-    let here = |folder: &std::path::Path| {
-        place.sim(&[&swarm[..], &[folder.to_str().expect("text")]].concat())
-    };
-    let run = here(&folder);
-    assert_eq!((run.status, run_printed_command(&run.stderr).status), (Some(1), Some(1)), "{run}");
-    let mut files = std::fs::read_dir(&folder).expect("it was made");
-    let file = files.next().expect("a file").expect("read").path();
-    assert!(files.next().is_none(), "only the failure");
-    std::fs::remove_file(&file).expect("it is there");
-    std::fs::create_dir(&file).expect("a folder in its place");
-    let run = here(&folder);
-    assert!(run.status == Some(1) && run.stderr.contains(": not live: "), "{run}");
-    assert!(run.stderr.contains("cannot write") && run.stderr.contains("--from-seed "), "{run}");
-    here(&place.file("split.toml/x")).expect_refused(&["split.toml/x"]);
-}
 
 #[test]
 fn swarm_scenario_can_be_run_and_replayed() {
@@ -60,4 +35,41 @@ fn swarm_passes_until_time_limit() {
     let run = Run::of(clean(&mut command).args(["swarm", "--for", "2s"]));
     let text = run.expect_success();
     assert!(text.ends_with(" scenarios, 0 failed\n") && !text.starts_with("0 "), "{text}");
+}
+
+#[cfg(unix)]
+mod unix {
+    use crate::fixtures::{ScenarioDir, run_printed_command};
+
+    /// Ranges for which every random scenario fails, because no cluster converges within 10 ms.
+    const FAILING_SWARM: &str = "why = 'a'\nexpected = 'b'\nsource = 'c'\nliveness = '10ms'\n\
+    [swarm]\nnodes = '4..6'\nfaults = '1..2'\nbegin_within = '5s'\nlast_at_most = '5s'\n";
+
+    #[test]
+    fn swarm_failure_is_printed_if_unwritable() {
+        let place = ScenarioDir::with(FAILING_SWARM);
+        let folder = place.file("f f");
+        let swarm = ["swarm", "split", "--jobs", "1", "--failures"];
+        let here = |folder: &std::path::Path| {
+            place.sim(&[&swarm[..], &[folder.to_str().expect("text")]].concat())
+        };
+        let run = here(&folder);
+        assert_eq!(
+            (run.status, run_printed_command(&run.stderr).status),
+            (Some(1), Some(1)),
+            "{run}"
+        );
+        let mut files = std::fs::read_dir(&folder).expect("it was made");
+        let file = files.next().expect("a file").expect("read").path();
+        assert!(files.next().is_none(), "only the failure");
+        std::fs::remove_file(&file).expect("it is there");
+        std::fs::create_dir(&file).expect("a folder in its place");
+        let run = here(&folder);
+        assert!(run.status == Some(1) && run.stderr.contains(": not live: "), "{run}");
+        assert!(
+            run.stderr.contains("cannot write") && run.stderr.contains("--from-seed "),
+            "{run}"
+        );
+        here(&place.file("split.toml/x")).expect_refused(&["split.toml/x"]);
+    }
 }

@@ -4,7 +4,7 @@ use std::process::{Command, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::fixtures::{SPLIT, ScenarioDir};
+use crate::fixtures::{SPLIT, ScenarioDir};
 use crate::harness::wait::until_some;
 
 #[test]

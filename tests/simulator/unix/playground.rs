@@ -6,93 +6,11 @@ use std::process::Command;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use super::page::{Playground, STORY, saved, serve};
 use crate::chisme_sim;
 use crate::harness::browser::Browser;
-use crate::harness::program::Program;
 use crate::harness::run::{Run, clean};
-use crate::harness::wait::{until, until_some};
-
-/// The story of the detector that the user has chosen.
-const STORY: &str = "document.getElementById('story').innerText";
-
-/// A page of `chisme-sim play`, and its server.
-struct Playground {
-    page: Browser,
-    _server: Program,
-}
-
-/// Starts `chisme-sim play` with changed settings, and returns the address of its page.
-fn serve(settings: &[&str]) -> (Program, String) {
-    let mut command = Command::new(chisme_sim());
-    let command = clean(&mut command).args(["play", "--port", "0"]);
-    let server = Program::start(command.args(settings.iter().flat_map(|one| ["--set", one])));
-    let line = server.expect("http://");
-    let address = line.split_whitespace().find(|word| word.starts_with("http://"));
-    (server, address.expect("an address").to_owned())
-}
-
-impl Playground {
-    /// Opens the page with 8 nodes and 5 virtual seconds in each real one. Returns none without a browser.
-    fn open(settings: &[&str]) -> Option<Self> {
-        let (server, address) = serve(&[&["nodes.count=8"], settings].concat());
-        let page = Browser::open(Command::new("sh"), &address)?;
-        let mut playground = Self { page, _server: server };
-        playground.page.expect("All views are right");
-        playground.set("speed", "5");
-        Some(playground)
-    }
-
-    /// Opens a link to 12 nodes that have had these faults, and are paused after 25 s.
-    fn open_at_25_seconds(faults: &Value) -> Option<Self> {
-        let state = json!({ "nodes": 12, "now": 25_000_000, "playing": false, "faults": faults });
-        let (server, address) = serve(&[]);
-        let page = Browser::open(Command::new("sh"), &format!("{address}#{state}"))?;
-        Some(Self { page, _server: server })
-    }
-
-    /// Presses the button with this text.
-    #[track_caller]
-    fn press(&mut self, text: &str) {
-        let found =
-            format!("[...document.querySelectorAll('button')].find(b => b.innerText === {text:?})");
-        assert_eq!(self.page.ask(&format!("{found}.disabled")), false, "{text}");
-        self.page.ask(&format!("{found}.click()"));
-    }
-
-    /// Changes an input, as a user does.
-    fn set(&mut self, id: &str, value: &str) {
-        self.page.ask(&format!(
-            "{{ const input = document.getElementById({id:?}); input.value = {value:?}; \
-             for (const kind of ['input', 'change']) input.dispatchEvent(new Event(kind, {{ bubbles: true }})); }}"
-        ));
-    }
-
-    /// Returns the virtual time in seconds.
-    fn time(&mut self) -> f64 {
-        let shown = self.page.ask("document.getElementById('now').textContent");
-        let number = shown.as_str().and_then(|text| text.strip_suffix(" s"));
-        number.and_then(|number| number.parse().ok()).expect("a time")
-    }
-
-    /// Advances a paused playground by one step, so that the virtual time does not depend on the real one.
-    #[track_caller]
-    fn step(&mut self) {
-        let before = self.time();
-        self.press("Step");
-        until("the step is made", || self.time() > before);
-    }
-
-    /// Returns whether a script is true in the page.
-    fn is(&mut self, script: &str) -> bool {
-        self.page.ask(script) == json!(true)
-    }
-
-    #[track_caller]
-    fn finish(mut self) {
-        assert_eq!(self.page.ask("document.getElementById('problem').innerText"), "");
-        assert_eq!(self.page.errors(), [Value::Null; 0]);
-    }
-}
+use crate::harness::wait::until;
 
 #[test]
 fn buttons_of_the_playground_cause_faults() {
@@ -310,7 +228,7 @@ fn playground_goes_back_and_changes_the_past() {
     let (server, address) = serve(&["network.loss=0.3"]);
     let address = format!("{address}{}", state.as_str().expect("text"));
     let page = Browser::open(Command::new("sh"), &address).expect("it is installed");
-    all = Playground { page, _server: server };
+    all = Playground { page, _server: Some(server) };
     all.page.expect("n3 is killed.");
     assert!((all.time() - paused).abs() < 0.01);
     assert_eq!(all.page.ask(shown), before);
@@ -434,9 +352,4 @@ fn playground_adds_faults_to_those_of_a_scenario() {
     let suspicions = "[...document.querySelectorAll('#runs dd')][2].innerText !== '0'";
     until("some nodes are suspected", || all.is(suspicions));
     all.finish();
-}
-
-fn saved(path: &Path) -> String {
-    let read = || std::fs::read_to_string(path).ok().filter(|text| !text.is_empty());
-    until_some(&format!("{path:?} is saved"), read)
 }

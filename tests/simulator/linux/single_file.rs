@@ -1,0 +1,180 @@
+//! The playground as a single file works without a network, and gives the same results as `chisme-sim play`.
+//!
+//! Building the file takes minutes, so these tests are skipped unless `CHISME_PLAYGROUND` is its path.
+//! `.ci/nightly playground` builds the file and runs them.
+
+use std::fs;
+use std::io::{self, Write};
+use std::net::TcpStream;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use crate::harness::browser::Browser;
+use crate::harness::needs::{say, say_skipped};
+use crate::harness::wait::until;
+use crate::unix::page::{Playground, STORY, saved, serve};
+
+/// The virtual time for which each scenario is compared, in microseconds.
+const COMPARED: u64 = 60_000_000;
+
+#[test]
+fn copied_link_repeats_a_partition_in_the_file_and_natively() {
+    let Some(file) = built_file() else { return };
+    let Some(mut first) = open_offline(&url_of(&file)) else { return };
+    first.page.expect("All views are right");
+    first.set("seed", "7");
+    first.set("speed", "5");
+    first.press("Half");
+    first.press("Cut off");
+    first.page.expect("(cut off) down.");
+    first.press("Pause");
+    first.page.allow_clipboard();
+    first.press("Copy link");
+    let clipboard = "navigator.clipboard.readText()";
+    until("the link is copied", || first.page.ask(clipboard) != "");
+    let link = first.page.ask(clipboard).as_str().expect("text").to_owned();
+    let shown = wait_for_partition(&mut first);
+    first.finish();
+
+    let mut second = open_offline(&link).expect("a browser is installed");
+    assert_eq!(wait_for_partition(&mut second), shown);
+    let from_file = download_report(second);
+
+    let (server, address) = serve(&[]);
+    let (_, fragment) = link.split_once('#').expect("the link has an experiment");
+    let page = Browser::open(Command::new("sh"), &format!("{address}#{fragment}"));
+    let mut native = Playground { page: page.expect("it is installed"), _server: Some(server) };
+    assert_eq!(wait_for_partition(&mut native), shown);
+    // A report contains the whole history, with each datagram.
+    assert!(download_report(native) == from_file, "the reports of {link} differ");
+}
+
+#[test]
+fn all_playable_scenarios_have_the_native_history() {
+    let Some(file) = built_file() else { return };
+    let Some(mut playground) = open_offline(&url_of(&file)) else { return };
+    playground.page.expect("All views are right");
+    expose_worker(&mut playground);
+    let (_server, address) = serve(&[]);
+    let offer = request_natively(&address, "/offer", &Value::Null);
+    assert_eq!(request_in_page(&mut playground, "/offer", &Value::Null), offer);
+    let offer: Value = serde_json::from_str(&offer).expect("JSON");
+    let scenarios = offer["scenarios"].as_array().expect("a list");
+    assert!(scenarios.len() > 40, "{offer}");
+    let mut different = Vec::new();
+    for scenario in scenarios {
+        let experiment = json!({
+            "scenario": scenario["name"], "nodes": scenario["nodes"], "seed": 1, "detectors": ["chisme"], "faults": [],
+        });
+        let request = json!({ "experiment": experiment, "from": -1, "to": COMPARED });
+        let native = request_natively(&address, "/run", &request);
+        if request_in_page(&mut playground, "/run", &request) != native {
+            different.push(&scenario["name"]);
+        }
+    }
+    let equal = scenarios.len() - different.len();
+    say(&format!("{equal} of {} playable scenarios equal the native program", scenarios.len()));
+    assert!(different.is_empty(), "these scenarios differ: {different:?}");
+    playground.finish();
+}
+
+#[test]
+fn page_reports_a_damaged_module_and_a_panic() {
+    let Some(file) = built_file() else { return };
+    let html = fs::read_to_string(file).expect("it can be read");
+    let folder = TempDir::new().expect("made");
+    let damaged = folder.path().join("damaged.html");
+    for (intact, broken, messages) in [
+        (r#"id="module">"#, r#"id="module">AAAA"#, ["The simulator cannot start", "complete file"]),
+        // No buffer can be this long.
+        (
+            "request_buffer(request.length)",
+            "request_buffer(-1)",
+            ["has crashed", "capacity overflow"],
+        ),
+    ] {
+        assert!(html.contains(intact), "{intact}");
+        fs::write(&damaged, html.replace(intact, broken)).expect("written");
+        let Some(mut playground) = open_offline(&url_of(&damaged)) else { return };
+        for message in messages {
+            playground.page.expect(message);
+        }
+    }
+}
+
+fn built_file() -> Option<PathBuf> {
+    let Some(path) = std::env::var_os("CHISME_PLAYGROUND") else {
+        say_skipped("CHISME_PLAYGROUND is not set; `.ci/nightly playground` runs this test");
+        return None;
+    };
+    Some(fs::canonicalize(&path).unwrap_or_else(|error| panic!("{path:?}: {error}")))
+}
+
+fn url_of(file: &Path) -> String {
+    format!("file://{}", file.display())
+}
+
+/// Opens a page in a network namespace without any address. Returns none without a browser.
+fn open_offline(url: &str) -> Option<Playground> {
+    let mut shell = Command::new("unshare");
+    shell.args(["--net", "--map-root-user", "sh"]);
+    Some(Playground { page: Browser::open(shell, url)?, _server: None })
+}
+
+/// Waits until a paused page shows the partition. Returns its time, its story and its map of all views.
+fn wait_for_partition(playground: &mut Playground) -> Value {
+    playground.page.expect("(cut off) down.");
+    // The page draws once in each frame.
+    playground
+        .page
+        .ask("new Promise(drawn => requestAnimationFrame(() => requestAnimationFrame(drawn)))");
+    let map = playground.page.ask("document.querySelector('#runs canvas').toDataURL()");
+    json!([playground.time(), playground.page.ask(STORY), map])
+}
+
+fn download_report(mut playground: Playground) -> String {
+    let folder = TempDir::new().expect("made");
+    playground.page.save_files_in(folder.path());
+    playground.press("Report");
+    let report = saved(&folder.path().join("playground.html"));
+    playground.finish();
+    report
+}
+
+/// Intercepts the next request of the page, and defines `send(path, body)`, which uses the same worker and module.
+fn expose_worker(playground: &mut Playground) {
+    playground.page.ask(
+        "{ const post = Worker.prototype.postMessage; \
+           Worker.prototype.postMessage = function (message, ports) { \
+             window.send = (path, body) => new Promise(resolve => { \
+               const { port1, port2 } = new MessageChannel(); \
+               port1.onmessage = ({ data }) => resolve(data.body); \
+               post.call(this, { ...message, path, body }, [port2]); \
+             }); \
+             post.call(this, message, ports); \
+           }; }",
+    );
+    until("the page sends a request", || playground.is("'send' in window"));
+    playground.press("Pause");
+}
+
+fn request_in_page(playground: &mut Playground, path: &str, body: &Value) -> String {
+    let response = playground.page.ask(&format!("send({path:?}, {})", json!(body.to_string())));
+    response.as_str().expect("text").to_owned()
+}
+
+/// Returns the body of a successful response of the server at `url`.
+fn request_natively(url: &str, path: &str, body: &Value) -> String {
+    let address = url.trim_start_matches("http://").trim_end_matches('/');
+    let mut stream = TcpStream::connect(address).expect("it listens");
+    let body = body.to_string();
+    let request = format!("POST {path} HTTP/1.0\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+    stream.write_all(request.as_bytes()).expect("it is sent");
+    let response = io::read_to_string(stream).expect("a response");
+    let (head, content) = response.split_once("\r\n\r\n").expect("a head");
+    assert!(head.starts_with("HTTP/1.0 200"), "{body}: {response}");
+    content.to_owned()
+}

@@ -1,0 +1,100 @@
+//! The playground in a browser, with the controls that a user has.
+
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::{Value, json};
+
+use crate::chisme_sim;
+use crate::harness::browser::Browser;
+use crate::harness::program::Program;
+use crate::harness::run::clean;
+use crate::harness::wait::{until, until_some};
+
+/// The story of the detector that the user has chosen.
+pub(crate) const STORY: &str = "document.getElementById('story').innerText";
+
+/// A page of the playground, and its server if it has one.
+pub(crate) struct Playground {
+    pub(crate) page: Browser,
+    pub(crate) _server: Option<Program>,
+}
+
+/// Starts `chisme-sim play` with changed settings, and returns the address of its page.
+pub(crate) fn serve(settings: &[&str]) -> (Program, String) {
+    let mut command = Command::new(chisme_sim());
+    let command = clean(&mut command).args(["play", "--port", "0"]);
+    let server = Program::start(command.args(settings.iter().flat_map(|one| ["--set", one])));
+    let line = server.expect("http://");
+    let address = line.split_whitespace().find(|word| word.starts_with("http://"));
+    (server, address.expect("an address").to_owned())
+}
+
+impl Playground {
+    /// Opens the page with 8 nodes and 5 virtual seconds in each real one. Returns none without a browser.
+    pub(crate) fn open(settings: &[&str]) -> Option<Self> {
+        let (server, address) = serve(&[&["nodes.count=8"], settings].concat());
+        let page = Browser::open(Command::new("sh"), &address)?;
+        let mut playground = Self { page, _server: Some(server) };
+        playground.page.expect("All views are right");
+        playground.set("speed", "5");
+        Some(playground)
+    }
+
+    /// Opens a link to 12 nodes that have had these faults, and are paused after 25 s.
+    pub(crate) fn open_at_25_seconds(faults: &Value) -> Option<Self> {
+        let state = json!({ "nodes": 12, "now": 25_000_000, "playing": false, "faults": faults });
+        let (server, address) = serve(&[]);
+        let page = Browser::open(Command::new("sh"), &format!("{address}#{state}"))?;
+        Some(Self { page, _server: Some(server) })
+    }
+
+    /// Presses the button with this text.
+    #[track_caller]
+    pub(crate) fn press(&mut self, text: &str) {
+        let found =
+            format!("[...document.querySelectorAll('button')].find(b => b.innerText === {text:?})");
+        assert_eq!(self.page.ask(&format!("{found}.disabled")), false, "{text}");
+        self.page.ask(&format!("{found}.click()"));
+    }
+
+    /// Changes an input, as a user does.
+    pub(crate) fn set(&mut self, id: &str, value: &str) {
+        self.page.ask(&format!(
+            "{{ const input = document.getElementById({id:?}); input.value = {value:?}; \
+             for (const kind of ['input', 'change']) input.dispatchEvent(new Event(kind, {{ bubbles: true }})); }}"
+        ));
+    }
+
+    /// Returns the virtual time in seconds.
+    pub(crate) fn time(&mut self) -> f64 {
+        let shown = self.page.ask("document.getElementById('now').textContent");
+        let number = shown.as_str().and_then(|text| text.strip_suffix(" s"));
+        number.and_then(|number| number.parse().ok()).expect("a time")
+    }
+
+    /// Advances a paused playground by one step, so that the virtual time does not depend on the real one.
+    #[track_caller]
+    pub(crate) fn step(&mut self) {
+        let before = self.time();
+        self.press("Step");
+        until("the step is made", || self.time() > before);
+    }
+
+    /// Returns whether a script is true in the page.
+    pub(crate) fn is(&mut self, script: &str) -> bool {
+        self.page.ask(script) == json!(true)
+    }
+
+    #[track_caller]
+    pub(crate) fn finish(mut self) {
+        assert_eq!(self.page.ask("document.getElementById('problem').innerText"), "");
+        assert_eq!(self.page.errors(), [Value::Null; 0]);
+    }
+}
+
+/// Waits for a download, and returns its text.
+pub(crate) fn saved(path: &Path) -> String {
+    let read = || std::fs::read_to_string(path).ok().filter(|text| !text.is_empty());
+    until_some(&format!("{path:?} is saved"), read)
+}
