@@ -1,7 +1,7 @@
 //! Measures how fast messages reach all nodes, and whether some are lost. `tests/bench/messages.sh` uses it. It has no other
 //! use.
 //!
-//! Usage: `chatter NODES`. All nodes run in this process, with sockets of their own on 127.77.0.0/16.
+//! Usage: `chatter NODES`. All nodes run in this process, each with a port of its own on 127.0.0.1.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -54,9 +54,11 @@ async fn main() -> anyhow::Result<()> {
     let (sender, arrivals) = mpsc::unbounded_channel();
     let mut clusters: Vec<Cluster> = Vec::new();
     for n in 0..nodes {
-        let [high, low] = u16::try_from(n + 1)?.to_be_bytes();
         let builder = Cluster::builder(&format!("n{n}@measure")).cookie(cookie.clone());
-        let builder = builder.bind(([127, 77, high, low], 4747).into()).seed("127.77.0.1:4747");
+        let mut builder = builder.bind(([127, 0, 0, 1], 0).into());
+        if let Some(first) = clusters.first() {
+            builder = builder.seed(&first.local_addrs()[0].to_string());
+        }
         let cluster = builder.start().await?;
         let mut messages = cluster.subscribe("t");
         let sender = sender.clone();

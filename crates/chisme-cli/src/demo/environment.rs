@@ -20,7 +20,7 @@ use crate::dns::static_zone::{Entry, StaticZone};
 pub(super) const AGENTS: usize = 5;
 
 /// The place of an agent that restarts with another address.
-pub(super) const MOVED: usize = 30;
+pub(super) const MOVED: usize = AGENTS;
 
 /// The DNS zone, and the name of the SRV record in it.
 pub(super) const ZONE: &str = "demo.test";
@@ -63,7 +63,7 @@ impl Environment {
         let mut agents = Vec::new();
         for index in 0..AGENTS {
             let name = format!("node{}@demo", index + 1);
-            // Some look for an SRV record, the others for addresses.
+            // Some look for an SRV record, which lists all agents. The others look for addresses, and find the first agent.
             let seed = if index < 3 { SERVICE.to_owned() } else { format!("{ZONE}:{}", net.port) };
             agents.push(Agent::new(&home, index, name, seed));
         }
@@ -107,8 +107,8 @@ impl Environment {
         }
     }
 
-    /// Publishes the DNS records of all running agents: an SRV record with all of them, and their
-    /// addresses under the name of the zone.
+    /// Publishes the DNS records of all running agents: an SRV record with all of them, and the
+    /// addresses of the first agent under the name of the zone.
     pub(super) fn publish(&mut self) {
         let mut entries = Vec::new();
         let mut hosts = Vec::new();
@@ -203,6 +203,7 @@ impl Environment {
 
 /// The addresses that the agents may use.
 pub(super) struct Net {
+    /// The port of the first place.
     port: u16,
     /// Whether this host has IPv6.
     pub(super) has_v6: bool,
@@ -224,13 +225,13 @@ impl Net {
         bail!("found no free UDP ports on loopback")
     }
 
-    /// Returns the addresses of a place, IPv4 first. All of 127.0.0.0/8 is loopback, but only one IPv6 address, so there the
-    /// ports differ.
+    /// Returns the addresses of a place, IPv4 first. Places differ in their ports, because loopback has only 127.0.0.1 and
+    /// ::1 on macOS.
     fn addrs(&self, place: usize) -> Vec<SocketAddr> {
-        let number = u8::try_from(place).expect("at most MOVED");
-        let mut addrs = vec![(Ipv4Addr::new(127, 0, 0, number + 1), self.port).into()];
+        let port = self.port + u16::try_from(place).expect("at most MOVED");
+        let mut addrs = vec![(Ipv4Addr::LOCALHOST, port).into()];
         if self.has_v6 {
-            addrs.push((Ipv6Addr::LOCALHOST, self.port + u16::from(number)).into());
+            addrs.push((Ipv6Addr::LOCALHOST, port).into());
         }
         addrs
     }

@@ -107,10 +107,10 @@ async fn restart(env: &mut Environment) -> anyhow::Result<f64> {
     let name = env.agents[VICTIM].name.clone();
     let title = format!("4. {name} restarts with the same name, at a new address.");
     let step = Step::begin(env, &title).await?;
-    let old = env.agents[VICTIM].addrs[0].ip();
+    let old = env.agents[VICTIM].addrs[0];
     env.start(VICTIM, MOVED)?;
     env.publish();
-    let new = env.agents[VICTIM].addrs[0].ip();
+    let new = env.agents[VICTIM].addrs[0];
     env.until_view(&ALL).await?;
     let took = step.last_report(env, &EventKind::Up, &name)?;
     let result = format!("All see it at {new} instead of {old} after {}.", short(took));
