@@ -1,9 +1,11 @@
 //! End-to-end tests of the built binary, with real processes, sockets, networks and name servers.
 //!
-//! Tests on loopback run everywhere. Tests with network namespaces need root, `ip`, `nft` and
-//! `dnsmasq`. Where these are missing, the tests print that they are skipped. With
-//! `CHISME_REQUIRE_NETNS=1` they fail instead.
+//! Tests that need Linux are in modules named `linux`. All others also run on macOS. Tests with
+//! network namespaces need root, `ip`, `nft` and `dnsmasq`. Where these are missing, the tests
+//! print that they are skipped. With `CHISME_REQUIRE_NETNS=1` they fail instead.
 
+// Some helpers serve only the tests that need Linux.
+#[cfg_attr(not(target_os = "linux"), allow(dead_code, unused_imports))]
 mod harness;
 
 mod agent;
@@ -12,9 +14,15 @@ mod cluster;
 mod discovery;
 mod docs;
 mod interop;
-mod networks;
 mod packaging;
 mod security;
+
+/// These tests need network namespaces.
+#[cfg(target_os = "linux")]
+#[path = "."]
+mod linux {
+    mod networks;
+}
 
 /// The rest of this folder is a program of its own, in Python.
 mod chaos {

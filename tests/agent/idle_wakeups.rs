@@ -128,7 +128,7 @@ fn idle_agent_polls_neither_files_nor_addresses() {
 
 #[test]
 fn sleeping_agent_notices_changes_of_its_runtime_directory() {
-    let (loopback, dir) = (Loopback::new(), TempDir::new().expect("a directory"));
+    let (loopback, dir) = (Loopback::with_own_addresses(), TempDir::new().expect("a directory"));
     let run = dir.path().join("run");
     let first = Spec::named("n1").no_seeds().bind(&loopback.at(1)).runtime_dir(&run).start_ready();
     until("it sleeps", || main_thread_sleeps(first.pid()));

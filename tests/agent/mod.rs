@@ -3,11 +3,17 @@
 mod config_precedence;
 mod control_socket;
 mod http_api;
-mod idle_wakeups;
 mod metrics;
 mod port_in_use;
 mod reload_on_sighup;
-mod runtime_dir;
-mod status_page;
 mod stop_signals;
 mod systemd_notify;
+
+/// These tests need namespaces or `/proc`.
+#[cfg(target_os = "linux")]
+#[path = "."]
+mod linux {
+    mod idle_wakeups;
+    mod runtime_dir;
+    mod status_page;
+}

@@ -2,7 +2,7 @@
 
 use std::net::{SocketAddr, UdpSocket};
 
-use crate::harness::loopback::default_port;
+use crate::harness::loopback::{INTERFACE, default_port};
 use crate::harness::{Agent, Loopback, Spec};
 
 fn bare(arguments: &[&str]) -> Spec {
@@ -24,7 +24,8 @@ fn requested_port_in_use_is_an_error() {
     assert_eq!(run.stdout, "", "{run}");
     let foreign = ["--sname", "n1", "--bind", "198.51.100.7:4747", "--connect", "none"];
     let run = with_cookie(&foreign).run();
-    assert!(run.stderr.contains("no address 198.51.100.7; it has lo (127.0.0.1)"), "{run}");
+    let error = format!("no address 198.51.100.7; it has {INTERFACE} (127.0.0.1)");
+    assert!(run.stderr.contains(&error), "{run}");
 }
 
 #[test]

@@ -43,9 +43,8 @@ fn signals_in_quick_succession_count_as_one() {
 fn agent_leaves_when_its_terminal_closes() {
     let loopback = Loopback::new();
     let n1 = Spec::named("n1").bind(&loopback.at(1)).no_seeds().start_ready();
-    // Tests that run under `nohup` ignore SIGHUP, and so would this agent.
     let command = format!(
-        "exec env --default-signal=HUP {CHISME} agent --name n2@chisme.test --bind {} --connect {} \
+        "exec {CHISME} agent --name n2@chisme.test --bind {} --connect {} \
          --cookie 'a cookie that only the tests know'",
         loopback.at(2),
         loopback.at(1)
@@ -56,13 +55,17 @@ fn agent_leaves_when_its_terminal_closes() {
     n1.expect("left", "n2@chisme.test");
 }
 
+/// Becomes the program in its arguments, which SIGALRM ends if a failed test leaves it behind. macOS has no `timeout`.
+const WITH_TIME_LIMIT: &str =
+    "import os, signal, sys; signal.alarm(120); os.execv(sys.argv[1], sys.argv[1:])";
+
 #[test]
 fn background_agent_outlives_its_shell_and_reloads() {
     let n1 = Spec::named("n1").bind("127.0.0.1:0").no_seeds().start_ready();
     let log = n1.dir().join("log");
     // With job control, the agent is not in the foreground, so it gets no SIGHUP when the shell exits.
     let command = format!(
-        "set -m; timeout --foreground 120 env --default-signal=HUP {CHISME} agent --name n2@chisme.test \
+        "set -m; python3 -c '{WITH_TIME_LIMIT}' {CHISME} agent --name n2@chisme.test \
          --bind 127.0.0.1:0 --connect none --cookie secret 2>{} & read line",
         log.display()
     );

@@ -24,7 +24,9 @@ fn find_orphans(folder: &Path, orphans: &mut Vec<PathBuf>) {
             declarations += &read(&parent);
         }
     }
-    let declared: Vec<_> = declarations.lines().filter_map(declared_module).collect();
+    // Files that need Linux are declared inside of `mod linux { .. }`.
+    let lines = declarations.lines().map(str::trim_start);
+    let declared: Vec<_> = lines.filter_map(declared_module).collect();
 
     for path in entries(folder) {
         if path.is_dir() && !path.is_symlink() && !path.ends_with("target") {

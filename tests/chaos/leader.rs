@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use anyhow::Context;
 use chisme::{Cluster, Cookie, shutdown_signal};
-use rustix::time::{ClockId, clock_gettime};
 
 const INTERVAL: Duration = Duration::from_millis(25);
 
@@ -52,7 +51,16 @@ async fn report_terms(cluster: &Cluster, nodes: usize) -> anyhow::Result<()> {
 }
 
 /// Reads the clock that all processes share. An `Instant` cannot be compared between processes.
+#[cfg(unix)]
 fn monotonic_seconds() -> f64 {
+    use rustix::time::{ClockId, clock_gettime};
+
     let now = clock_gettime(ClockId::Monotonic);
     now.tv_sec as f64 + now.tv_nsec as f64 / 1e9
+}
+
+/// Lets the examples of the library compile on Windows.
+#[cfg(not(unix))]
+fn monotonic_seconds() -> f64 {
+    unimplemented!("the chaos test runs only on Linux")
 }

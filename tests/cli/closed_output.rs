@@ -9,7 +9,7 @@ use tempfile::TempDir;
 use crate::harness::cli::CHISME;
 use crate::harness::run::clean;
 use crate::harness::wait::until_some;
-use crate::harness::{Loopback, Run, Spec};
+use crate::harness::{Loopback, Spec};
 
 fn command(runtime_dir: &Path, arguments: &[&str]) -> Command {
     let mut command = Command::new(CHISME);
@@ -93,14 +93,28 @@ fn demo_ends_quietly_if_stdout_closes() {
     assert_eq!(text, "");
 }
 
-#[test]
-fn failed_write_to_stdout_is_an_error() {
-    let dir = TempDir::new().expect("a directory");
-    let full = std::fs::File::options().write(true).open("/dev/full").expect("Linux has it");
-    let mut shell = command(dir.path(), &["completions", "bash"]);
-    let child = shell.stdout(full).stderr(Stdio::piped()).spawn().expect("started");
-    let ended = child.wait_with_output().expect("our child");
-    assert_eq!(ended.status.code(), Some(1));
-    assert!(String::from_utf8_lossy(&ended.stderr).contains("cannot write to stdout"), "{ended:?}");
-    assert!(Run::of(&mut command(dir.path(), &["completions", "bash"])).succeeded());
+/// Only Linux has `/dev/full`.
+#[cfg(target_os = "linux")]
+mod linux {
+    use std::process::Stdio;
+
+    use tempfile::TempDir;
+
+    use super::command;
+    use crate::harness::Run;
+
+    #[test]
+    fn failed_write_to_stdout_is_an_error() {
+        let dir = TempDir::new().expect("a directory");
+        let full = std::fs::File::options().write(true).open("/dev/full").expect("Linux has it");
+        let mut shell = command(dir.path(), &["completions", "bash"]);
+        let child = shell.stdout(full).stderr(Stdio::piped()).spawn().expect("started");
+        let ended = child.wait_with_output().expect("our child");
+        assert_eq!(ended.status.code(), Some(1));
+        assert!(
+            String::from_utf8_lossy(&ended.stderr).contains("cannot write to stdout"),
+            "{ended:?}"
+        );
+        assert!(Run::of(&mut command(dir.path(), &["completions", "bash"])).succeeded());
+    }
 }

@@ -95,8 +95,8 @@ impl Drop for Running {
 
 /// Returns whether a process runs. A zombie does not count.
 fn lives(pid: u32) -> bool {
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-    stat.rsplit(") ").next().is_some_and(|rest| !rest.is_empty() && !rest.starts_with('Z'))
+    let state = Run::of(Command::new("ps").args(["-o", "stat=", "-p", &pid.to_string()])).stdout;
+    state.trim().chars().next().is_some_and(|state| state != 'Z')
 }
 
 #[test]

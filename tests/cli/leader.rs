@@ -12,7 +12,7 @@ use crate::harness::http_agent::agent;
 use crate::harness::wait::until_some;
 use crate::harness::{Agent, Loopback, Program, until};
 
-/// The arguments are the folder and the number of the node.
+/// The arguments are the folder, the number of the node, and a statement that the child executes first.
 const PROGRAM: &str = "
 import fcntl, os, signal, sys, time
 signal.signal(signal.SIGTERM, signal.SIG_IGN)
@@ -23,11 +23,14 @@ try:
 except OSError:
     line = 'overlap'
 if os.fork() == 0:
-    os.setsid()
+    exec(sys.argv[3])
     with open(sys.argv[1] + '/terms', 'a') as terms:
         print(line, file=terms)
 time.sleep(600)
 ";
+
+/// The statement for a child that stays in the process group of the program.
+const STAY_IN_GROUP: &str = "pass";
 
 struct Election {
     commands: Vec<Program>,
@@ -37,7 +40,7 @@ struct Election {
 }
 
 impl Election {
-    fn start() -> Self {
+    fn start(in_child: &str) -> Self {
         let loopback = Loopback::new();
         let dir = TempDir::new().expect("made");
         let agents: Vec<Agent> = (1..=3).map(|number| agent(&loopback, number, &[]).0).collect();
@@ -46,7 +49,7 @@ impl Election {
             let run = "run --leader job --max-candidates 3 --stop-timeout 1s -- python3 -c";
             let mut arguments: Vec<&str> = run.split(' ').collect();
             let index = index.to_string();
-            arguments.extend([PROGRAM, dir.path().to_str().expect("text"), &index]);
+            arguments.extend([PROGRAM, dir.path().to_str().expect("text"), &index, in_child]);
             commands.push(cli::start(agent.dir(), &arguments));
         }
         Self { commands, agents, dir, _loopback: loopback }
@@ -69,6 +72,10 @@ impl Election {
 
 #[test]
 fn program_is_gone_before_its_successor_starts() {
+    expect_no_overlap_after_faults(STAY_IN_GROUP);
+}
+
+fn expect_no_overlap_after_faults(in_child: &str) {
     let faults: [fn(&mut Election, usize); 5] = [
         |election, leader| election.commands[leader].signal(Signal::TERM),
         |election, leader| election.commands[leader].signal(Signal::KILL),
@@ -79,7 +86,7 @@ fn program_is_gone_before_its_successor_starts() {
     std::thread::scope(|scope| {
         for fault in faults {
             scope.spawn(move || {
-                let mut election = Election::start();
+                let mut election = Election::start(in_child);
                 let old = election.leader_after(None);
                 fault(&mut election, old);
                 election.leader_after(Some(old));
@@ -90,7 +97,11 @@ fn program_is_gone_before_its_successor_starts() {
 
 #[test]
 fn leader_is_shown_and_stops_without_a_majority() {
-    let mut election = Election::start();
+    expect_stop_without_a_majority(STAY_IN_GROUP);
+}
+
+fn expect_stop_without_a_majority(in_child: &str) {
+    let mut election = Election::start(in_child);
     let leader = until_some("the command shows the leader", || {
         let leader = election.leader_after(None);
         let table = election.agents[0].run(&["leaders"]).stdout;
@@ -121,4 +132,22 @@ fn command_ends_with_the_status_of_its_program() {
     assert_eq!(run.status, Some(7), "{run}");
     until("it has resigned", || agent.run(&["leaders", "--json"]).stdout.trim() == "[]");
     agent.run(&["run", "--leader", "job", "--", "true"]).expect_refused(&["--max-candidates"]);
+}
+
+/// Only on Linux can `chisme run` end a child that has left the process group.
+#[cfg(target_os = "linux")]
+mod linux {
+    use super::{expect_no_overlap_after_faults, expect_stop_without_a_majority};
+
+    const LEAVE_GROUP: &str = "os.setsid()";
+
+    #[test]
+    fn detached_child_is_gone_before_its_successor_starts() {
+        expect_no_overlap_after_faults(LEAVE_GROUP);
+    }
+
+    #[test]
+    fn detached_child_stops_without_a_majority() {
+        expect_stop_without_a_majority(LEAVE_GROUP);
+    }
 }

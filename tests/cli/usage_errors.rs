@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
 
+use crate::harness::loopback::INTERFACE;
 use crate::harness::{Loopback, Spec, chisme};
 
 fn bare(arguments: &[&str]) -> Spec {
@@ -76,9 +77,9 @@ fn invalid_seeds_and_addresses_are_rejected() {
             .run()
             .expect_refused(&["somewhere", flag]);
     }
-    with_cookie(&["--sname", "n1", "--bind", "198.51.100.7"])
-        .run()
-        .expect_refused(&["this host has no address 198.51.100.7; it has lo (127.0.0.1)"]);
+    with_cookie(&["--sname", "n1", "--bind", "198.51.100.7"]).run().expect_refused(&[&format!(
+        "this host has no address 198.51.100.7; it has {INTERFACE} (127.0.0.1)"
+    )]);
     with_cookie(&["--sname", "n1", "--advertise", "0.0.0.0:4747"])
         .run()
         .expect_refused(&["0.0.0.0:4747", "--advertise"]);

@@ -8,8 +8,7 @@ use crate::harness::{Loopback, Spec};
 fn terminal_shows_members_services_and_events() {
     let loopback = Loopback::new();
     let n1 = Spec::named("n1").bind(&loopback.at(1)).no_seeds().start_ready();
-    // Tests that run in the background of a shell ignore Ctrl-C, and so would this command.
-    let command = format!("exec env --default-signal=INT {CHISME} watch");
+    let command = format!("exec {CHISME} watch");
     let mut terminal = Terminal::run(&command, &n1);
     terminal.expect("n1@chisme.test (this node)");
     terminal.expect("ready");

@@ -92,7 +92,10 @@ fn status_name(agent: &Agent) -> String {
 
 #[test]
 fn different_cookies_never_connect() {
-    let loopback = Loopback::new();
+    expect_different_cookies_to_fail(&Loopback::new());
+}
+
+fn expect_different_cookies_to_fail(loopback: &Loopback) {
     let start = |name: &str, host, cookie: &str| {
         let spec = Spec::named(name).cookie(cookie).no_seeds();
         spec.bind(&loopback.at(host)).start_ready()
@@ -136,25 +139,9 @@ fn unanswered_node_logs_likely_reason() {
 }
 
 #[test]
-fn cluster_dns_name_joins_through_a_records() {
-    let loopback = Loopback::on_default_port();
-    let Some(dns) = Dns::on_loopback(&loopback) else { return };
-    let start = |host: u8| {
-        let spec = Spec::named(&format!("n{host}")).dns(&dns).bind(&loopback.at(host));
-        spec.env("CLUSTER_DNS_NAME", "svc.test").start_ready()
-    };
-    // The first agent starts before its peer and before the DNS record exist.
-    let first = start(1);
-    first.expect_log(&["svc.test"]);
-    dns.publish(&[("svc.test", &[loopback.ip(1), loopback.ip(2)])]);
-    let second = start(2);
-    first.expect_view(&[&second.name]);
-    second.expect_view(&[&first.name]);
-}
-
-#[test]
 fn cluster_dns_name_joins_through_aaaa_records() {
-    let loopback = Loopback::on_default_port();
+    let _port = default_port();
+    let loopback = Loopback::new();
     let Some(dns) = Dns::on_loopback(&loopback) else { return };
     dns.publish(&[("six.test", &[std::net::Ipv6Addr::LOCALHOST])]);
     // Without an address they would take the port of other tests that run at the same time.
@@ -169,15 +156,16 @@ fn cluster_dns_name_joins_through_aaaa_records() {
 
 #[test]
 fn connect_resolves_a_and_srv_records() {
-    let loopback = Loopback::on_default_port();
+    let _port = default_port();
+    let loopback = Loopback::new();
     let Some(mut dns) = Dns::on_loopback(&loopback) else { return };
     dns.publish(&[("svc.default.test", &[loopback.ip(1)]), ("host2.test", &[loopback.ip(2)])]);
-    dns.publish_srv("_malla._tcp.default.test", "host2.test", 4999);
+    dns.publish_srv("_malla._tcp.default.test", "host2.test", loopback.service(2).port());
     let start = |host: u8, at: &str| {
         Spec::named(&format!("n{host}")).no_seeds().dns(&dns).bind(at).start_ready()
     };
-    let by_a = start(1, &loopback.at(1));
-    let by_srv = start(2, &format!("{}:4999", loopback.ip(2)));
+    let by_a = start(1, &format!("{}:4747", loopback.ip(1)));
+    let by_srv = start(2, &loopback.service(2).to_string());
     let third = start(3, &loopback.at(3));
 
     let run = third.run(&["connect", "svc.default.test"]);
@@ -209,4 +197,37 @@ fn incompatible_protocol_version_is_rejected() {
     today.expect_log(&["incompatible protocol version"]);
     tomorrow.expect_log(&["incompatible protocol version"]);
     assert!(today.view().is_empty() && tomorrow.view().is_empty());
+}
+
+/// These tests need several loopback addresses.
+#[cfg(target_os = "linux")]
+mod linux {
+    use super::expect_different_cookies_to_fail;
+    use crate::harness::loopback::default_port;
+    use crate::harness::{Dns, Loopback, Spec};
+
+    #[test]
+    fn cluster_dns_name_joins_through_a_records() {
+        let _port = default_port();
+        let loopback = Loopback::with_own_addresses();
+        let Some(dns) = Dns::on_loopback(&loopback) else { return };
+        let start = |host: u8| {
+            let spec = Spec::named(&format!("n{host}"))
+                .dns(&dns)
+                .bind(&format!("{}:4747", loopback.ip(host)));
+            spec.env("CLUSTER_DNS_NAME", "svc.test").start_ready()
+        };
+        // The first agent starts before its peer and before the DNS record exist.
+        let first = start(1);
+        first.expect_log(&["svc.test"]);
+        dns.publish(&[("svc.test", &[loopback.ip(1), loopback.ip(2)])]);
+        let second = start(2);
+        first.expect_view(&[&second.name]);
+        second.expect_view(&[&first.name]);
+    }
+
+    #[test]
+    fn log_names_the_address_with_the_different_cookie() {
+        expect_different_cookies_to_fail(&Loopback::with_own_addresses());
+    }
 }

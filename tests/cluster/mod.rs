@@ -1,19 +1,25 @@
 //! Several real agents: how they join, fail, leave and exchange data.
 
-mod bootstrap;
-mod clock_skew;
 mod connect;
-mod crash;
-mod dns_seed_faults;
 mod down_reasons;
-mod fixtures;
-mod freeze;
-mod leave;
 mod member_limit;
 mod name_conflict;
-mod packet_loss;
-mod partition;
 mod pubsub;
 mod readiness;
-mod restart;
 mod tags_and_services;
+
+/// These tests need network namespaces or libfaketime.
+#[cfg(target_os = "linux")]
+#[path = "."]
+mod linux {
+    mod bootstrap;
+    mod clock_skew;
+    mod crash;
+    mod dns_seed_faults;
+    mod fixtures;
+    mod freeze;
+    mod leave;
+    mod packet_loss;
+    mod partition;
+    mod restart;
+}

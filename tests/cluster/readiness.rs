@@ -1,7 +1,7 @@
 //! An agent is ready when it has joined, or when it has evidence that it is the first node.
 
 use crate::harness::http::Api;
-use crate::harness::{Agent, Loopback, Net, Spec, secs, until, whenever_until};
+use crate::harness::{Agent, Loopback, Spec, secs, until, whenever_until};
 
 /// Returns whether the agent is ready, and why.
 fn readiness(agent: &Agent) -> (bool, String) {
@@ -57,13 +57,19 @@ fn founder_stays_ready_when_a_stranger_appears_among_its_seeds() {
     whenever_until("it stays ready", secs(1), || readiness(&founder).0);
 }
 
-#[test]
-fn newcomer_finds_a_seed_that_has_moved_to_the_next_port() {
-    let Some(net) = Net::build(2) else { return };
-    let spec = |name, host| Spec::named(name).on(net.host(host)).seeds(&["10.77.0.1"]);
-    let mut old = spec("old", 1).start_ready();
-    let new = spec("new", 1).start_ready();
-    new.expect_log(&["port 4747 is taken, so this node listens on 4748"]);
-    old.leave();
-    spec("newcomer", 2).start_ready().expect_view(&[&new.name]);
+/// This test needs network namespaces.
+#[cfg(target_os = "linux")]
+mod linux {
+    use crate::harness::{Net, Spec};
+
+    #[test]
+    fn newcomer_finds_a_seed_that_has_moved_to_the_next_port() {
+        let Some(net) = Net::build(2) else { return };
+        let spec = |name, host| Spec::named(name).on(net.host(host)).seeds(&["10.77.0.1"]);
+        let mut old = spec("old", 1).start_ready();
+        let new = spec("new", 1).start_ready();
+        new.expect_log(&["port 4747 is taken, so this node listens on 4748"]);
+        old.leave();
+        spec("newcomer", 2).start_ready().expect_view(&[&new.name]);
+    }
 }

@@ -53,11 +53,14 @@ fn tags_reach_the_other_agent() {
 
 #[test]
 fn service_is_registered_drained_and_removed() {
-    let pair = Pair::new(&[]);
+    register_drain_and_remove(&Pair::new(&[]));
+}
+
+fn register_drain_and_remove(pair: &Pair) {
     let register = ["services", "register", "billing", "--port", "8080", "--version", "2.3"];
     let register = [&register[..], &["--meta", "proto=grpc", "--weight", "3"]].concat();
     chisme(pair.dir(0), &register).expect_success();
-    let host = pair.addrs[0].split(':').next().expect("an address");
+    let host = pair.loopback.ip(1);
     until("the other finds it", || pair.instances(1) == [format!("{host}:8080")]);
     let rows = chisme_json(pair.dir(1), &["services", "--json"]);
     let service = json!({
@@ -71,7 +74,7 @@ fn service_is_registered_drained_and_removed() {
 
     // The instance on the agent's own node comes first.
     chisme(pair.dir(1), &["services", "register", "billing", "--port", "9090"]).expect_success();
-    let local = pair.addrs[1].split(':').next().expect("an address");
+    let local = pair.loopback.ip(2);
     assert_eq!(pair.instances(1), [format!("{local}:9090"), format!("{host}:8080")]);
     chisme(pair.dir(1), &["services", "deregister", "billing"]).expect_success();
 
@@ -159,4 +162,17 @@ fn invalid_tag_or_service_is_rejected() {
         chisme(pair.dir(0), &arguments).expect_refused(quotes);
     }
     assert_eq!(pair.seen()["tags"], json!({}));
+}
+
+/// Only with several loopback addresses can a test tell whose address it sees.
+#[cfg(target_os = "linux")]
+mod linux {
+    use super::register_drain_and_remove;
+    use crate::harness::Loopback;
+    use crate::harness::pair::Pair;
+
+    #[test]
+    fn instance_has_the_address_of_its_member() {
+        register_drain_and_remove(&Pair::on(Loopback::with_own_addresses(), &[]));
+    }
 }

@@ -10,7 +10,7 @@ use crate::harness::http::{Answer, Api};
 use crate::harness::{Loopback, until};
 
 fn api(loopback: &Loopback) -> Api {
-    Api::Tcp(format!("{}:4780", loopback.ip(1)))
+    Api::Tcp(loopback.http(1).to_string())
 }
 
 #[track_caller]
@@ -26,9 +26,12 @@ fn rows(answer: &Answer) -> usize {
 
 #[test]
 fn consul_client_finds_services() {
-    let loopback = Loopback::new();
-    let agents = agents(&loopback, 2);
-    let api = api(&loopback);
+    expect_to_find_services(&Loopback::new());
+}
+
+fn expect_to_find_services(loopback: &Loopback) {
+    let agents = agents(loopback, 2);
+    let api = api(loopback);
     let offer = json!({
         "port": 80, "version": "2.3", "tags": ["primary"], "metadata": { "traefik.enable": "true" }
     });
@@ -104,4 +107,16 @@ fn consul_client_waits_for_changes() {
     let [before, after] =
         [&first, &changed].map(|answer| index(answer).parse::<u64>().expect("a number"));
     assert!(after > before, "the index must grow");
+}
+
+/// Only with several loopback addresses can a test tell whose address it sees.
+#[cfg(target_os = "linux")]
+mod linux {
+    use super::expect_to_find_services;
+    use crate::harness::Loopback;
+
+    #[test]
+    fn consul_client_gets_the_address_of_the_owner() {
+        expect_to_find_services(&Loopback::with_own_addresses());
+    }
 }

@@ -1,178 +1,8 @@
 //! DNS answers of an agent, as programs get them that know nothing of chisme.
 
-use std::fs;
-use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream, UdpSocket};
-use std::process::Command;
+use std::net::UdpSocket;
 
-use tempfile::TempDir;
-
-use crate::harness::wait::DEADLINE;
-use crate::harness::{Agent, Loopback, Program, Run, Spec, chisme, needs, until};
-
-const BILLING: &str = "billing.service.chisme.internal";
-
-/// The port of the service at each instance.
-const SERVICE_PORT: u16 = 9000;
-
-/// Three agents. The first one answers by DNS, and the others offer the service `billing`.
-struct DnsFixture {
-    loopback: Loopback,
-    agents: Vec<Agent>,
-    port: u16,
-}
-
-impl DnsFixture {
-    #[track_caller]
-    fn start(port: u16) -> Self {
-        let loopback = Loopback::new();
-        let dns = format!("{}:{port}", loopback.ip(1));
-        let first = Spec::named("n1").no_seeds().bind(&loopback.at(1)).args(&["--dns", &dns]);
-        let mut agents = vec![first.start_ready()];
-        for host in [2, 3] {
-            let agent = Spec::named(&format!("n{host}")).seeds(&[&loopback.at(1)]);
-            let agent = agent.bind(&loopback.at(host)).start_ready();
-            let service = ["services", "register", "billing", "--port", "9000"];
-            agent.run(&service).expect_success();
-            agents.push(agent);
-        }
-        let place = Self { loopback, agents, port };
-        until("DNS has both instances", || place.instances() == 2);
-        place
-    }
-
-    /// Returns how many addresses DNS has for the service.
-    #[track_caller]
-    fn instances(&self) -> u8 {
-        let mut question = vec![0, 7, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0];
-        for label in BILLING.split('.') {
-            question.push(u8::try_from(label.len()).expect("short"));
-            question.extend_from_slice(label.as_bytes());
-        }
-        question.extend_from_slice(&[0, 0, 1, 0, 1]);
-        let client = UdpSocket::bind("127.0.0.1:0").expect("a free port");
-        client.set_read_timeout(Some(DEADLINE)).expect("a time");
-        client.send_to(&question, (self.loopback.ip(1), self.port)).expect("sent");
-        let mut answer = [0; 512];
-        client.recv(&mut answer).expect("an answer");
-        answer[7]
-    }
-
-    fn ip(&self, host: u8) -> String {
-        self.loopback.ip(host).to_string()
-    }
-}
-
-/// Returns the sorted lines that `dig +short` prints.
-#[track_caller]
-fn dig(server: &str, port: u16, question: &[&str]) -> Vec<String> {
-    let mut command = Command::new("dig");
-    command.args([&format!("@{server}"), "-p", &port.to_string(), "+short", "+tries=1"]);
-    command.arg(format!("+time={}", DEADLINE.as_secs()));
-    let out = Run::of(command.args(question)).expect_success();
-    let mut lines: Vec<String> = out.lines().map(str::to_owned).collect();
-    lines.sort();
-    lines
-}
-
-#[test]
-fn dig_and_dnsmasq_find_services() {
-    if needs::tool("dig").is_none() {
-        return;
-    }
-    let Some(dnsmasq) = needs::tool("dnsmasq") else { return };
-    let place = DnsFixture::start(8600);
-    let server = format!("--server=/chisme.internal/{}#8600", place.ip(1));
-    let listen = format!("--listen-address={}", place.ip(9));
-    let mut command = Command::new(dnsmasq);
-    command.args(["--keep-in-foreground", "--conf-file=/dev/null", "--no-resolv", "--no-hosts"]);
-    command.args(["--bind-interfaces", "--port=5353", "--user=", "--group=", "--pid-file="]);
-    let _dnsmasq = Program::start(command.args(["--log-facility=-", &server, &listen]));
-    until("dnsmasq listens", || TcpStream::connect((place.loopback.ip(9), 5353)).is_ok());
-    for (at, port) in [(place.ip(1), 8600), (place.ip(9), 5353)] {
-        let both = [place.ip(2), place.ip(3)];
-        assert_eq!(dig(&at, port, &[BILLING]), both);
-        assert_eq!(dig(&at, port, &["+tcp", BILLING]), both);
-        let targets = [2, 3].map(|n| format!("1 1 9000 n{n}.chisme.test.node.chisme.internal."));
-        assert_eq!(dig(&at, port, &["_billing._tcp.service.chisme.internal", "SRV"]), targets);
-        assert_eq!(dig(&at, port, &["n2.node.chisme.internal"]), [place.ip(2)]);
-    }
-    // dnsmasq must not remember the answer.
-    place.agents[1].run(&["services", "drain", "billing"]).expect_success();
-    until("the agent knows it", || place.instances() == 1);
-    assert_eq!(dig(&place.ip(9), 5353, &[BILLING]), [place.ip(3)]);
-}
-
-/// The C library asks only port 53, so this needs root.
-#[test]
-fn c_library_finds_services() {
-    if !needs::namespaces() {
-        return;
-    }
-    let place = DnsFixture::start(53);
-    let dir = TempDir::new().expect("a directory");
-    let config = dir.path().join("resolv.conf");
-    fs::write(&config, format!("nameserver {}\n", place.ip(1))).expect("written");
-    let script = "mount --bind \"$0\" /etc/resolv.conf && getent ahosts \"$1\"";
-    let mut command = Command::new("unshare");
-    command.args(["--mount", "sh", "-c", script]).arg(config).arg(BILLING);
-    let found = Run::of(&mut command).expect_success();
-    assert!(found.contains(&place.ip(2)) && found.contains(&place.ip(3)), "{found}");
-}
-
-/// The configuration is that of the guide.
-#[test]
-fn haproxy_follows_a_service() {
-    let Some(haproxy) = needs::tool("haproxy") else { return };
-    let place = DnsFixture::start(8600);
-    for host in [2, 3] {
-        let at = (place.loopback.ip(host), SERVICE_PORT);
-        let listener = TcpListener::bind(at).expect("the address is ours");
-        std::thread::spawn(move || {
-            for client in listener.incoming().flatten() {
-                let _ = (&client).write_all(&[host]);
-            }
-        });
-    }
-    let guide = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/README.md"));
-    let guide = guide.expect("it is there");
-    let start = guide.find("resolvers chisme\n").expect("the recipe");
-    let recipe = guide[start..].split("```").next().expect("its end");
-    let recipe = recipe.replace("127.0.0.1:8600", &format!("{}:8600", place.ip(1)));
-    let recipe = recipe.replace("bind :80", &format!("bind {}:80", place.ip(9)));
-    let dir = TempDir::new().expect("a directory");
-    let config = dir.path().join("haproxy.cfg");
-    let defaults = "defaults\n    mode tcp\n    timeout connect 1s\n    timeout client 5s\n    timeout server 5s\n\n";
-    fs::write(&config, format!("{defaults}{recipe}")).expect("written");
-    let _haproxy = Program::start(Command::new(haproxy).arg("-db").arg("-f").arg(&config));
-    // Returns the host that has answered.
-    let call = || {
-        let mut answer = [0];
-        let mut client = TcpStream::connect((place.loopback.ip(9), 80)).ok()?;
-        client.read_exact(&mut answer).ok()?;
-        Some(answer[0])
-    };
-    until("both instances get requests", || {
-        let hosts = [call(), call(), call(), call()];
-        hosts.contains(&Some(2)) && hosts.contains(&Some(3))
-    });
-    place.agents[1].run(&["services", "drain", "billing"]).expect_success();
-    until("only the other one gets requests", || (0..8).all(|_| call() == Some(3)));
-}
-
-/// `tests/bench/dns.py` measures how soon.
-#[test]
-fn instances_that_have_ended_are_not_in_answers() {
-    let mut place = DnsFixture::start(8600);
-    let sign = TempDir::new().expect("a directory");
-    let check = format!("exec:test -e {}", sign.path().display());
-    let service = ["services", "register", "billing", "--port", "9000", "--check", &check];
-    place.agents[1].run(&service).expect_success();
-    place.agents[2].crash();
-    until("the killed one is gone", || place.instances() == 1);
-    drop(sign);
-    until("the failing one is gone", || place.instances() == 0);
-}
+use crate::harness::{Loopback, Spec, chisme};
 
 #[test]
 fn wrong_dns_settings_are_rejected() {
@@ -187,7 +17,7 @@ fn wrong_dns_settings_are_rejected() {
     ] {
         spec.clone().args(&[flag, value]).run().expect_refused(&[flag, value]);
     }
-    let at = format!("{}:8600", loopback.ip(1));
+    let at = loopback.dns(1).to_string();
     let taken = UdpSocket::bind(&at).expect("the address is ours");
     let run = spec.clone().args(&["--dns", &at]).run();
     assert_eq!(run.status, Some(1), "{run}");
@@ -201,4 +31,188 @@ fn wrong_dns_settings_are_rejected() {
     }
     let table = agent.run(&["services"]).expect_success();
     assert!(table.ends_with("\nDNS has shop/billing as shop-billing.\n"), "{table}");
+}
+
+/// These tests tell instances apart by their loopback addresses.
+#[cfg(target_os = "linux")]
+mod linux {
+    use std::fs;
+    use std::io::{Read, Write};
+    use std::net::{TcpListener, TcpStream, UdpSocket};
+    use std::process::Command;
+
+    use tempfile::TempDir;
+
+    use crate::harness::wait::DEADLINE;
+    use crate::harness::{Agent, Loopback, Program, Run, Spec, needs, until};
+
+    const BILLING: &str = "billing.service.chisme.internal";
+
+    /// The port of the service at each instance.
+    const SERVICE_PORT: u16 = 9000;
+
+    /// Three agents. The first one answers by DNS, and the others offer the service `billing`.
+    struct DnsFixture {
+        loopback: Loopback,
+        agents: Vec<Agent>,
+        port: u16,
+    }
+
+    impl DnsFixture {
+        #[track_caller]
+        fn start(port: u16) -> Self {
+            let loopback = Loopback::with_own_addresses();
+            let dns = format!("{}:{port}", loopback.ip(1));
+            let first = Spec::named("n1").no_seeds().bind(&loopback.at(1)).args(&["--dns", &dns]);
+            let mut agents = vec![first.start_ready()];
+            for host in [2, 3] {
+                let agent = Spec::named(&format!("n{host}")).seeds(&[&loopback.at(1)]);
+                let agent = agent.bind(&loopback.at(host)).start_ready();
+                let service = ["services", "register", "billing", "--port", "9000"];
+                agent.run(&service).expect_success();
+                agents.push(agent);
+            }
+            let place = Self { loopback, agents, port };
+            until("DNS has both instances", || place.instances() == 2);
+            place
+        }
+
+        /// Returns how many addresses DNS has for the service.
+        #[track_caller]
+        fn instances(&self) -> u8 {
+            let mut question = vec![0, 7, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0];
+            for label in BILLING.split('.') {
+                question.push(u8::try_from(label.len()).expect("short"));
+                question.extend_from_slice(label.as_bytes());
+            }
+            question.extend_from_slice(&[0, 0, 1, 0, 1]);
+            let client = UdpSocket::bind("127.0.0.1:0").expect("a free port");
+            client.set_read_timeout(Some(DEADLINE)).expect("a time");
+            client.send_to(&question, (self.loopback.ip(1), self.port)).expect("sent");
+            let mut answer = [0; 512];
+            client.recv(&mut answer).expect("an answer");
+            answer[7]
+        }
+
+        fn ip(&self, host: u8) -> String {
+            self.loopback.ip(host).to_string()
+        }
+    }
+
+    /// Returns the sorted lines that `dig +short` prints.
+    #[track_caller]
+    fn dig(server: &str, port: u16, question: &[&str]) -> Vec<String> {
+        let mut command = Command::new("dig");
+        command.args([&format!("@{server}"), "-p", &port.to_string(), "+short", "+tries=1"]);
+        command.arg(format!("+time={}", DEADLINE.as_secs()));
+        let out = Run::of(command.args(question)).expect_success();
+        let mut lines: Vec<String> = out.lines().map(str::to_owned).collect();
+        lines.sort();
+        lines
+    }
+
+    #[test]
+    fn dig_and_dnsmasq_find_services() {
+        if needs::tool("dig").is_none() {
+            return;
+        }
+        let Some(dnsmasq) = needs::tool("dnsmasq") else { return };
+        let place = DnsFixture::start(8600);
+        let server = format!("--server=/chisme.internal/{}#8600", place.ip(1));
+        let listen = format!("--listen-address={}", place.ip(9));
+        let mut command = Command::new(dnsmasq);
+        command.args([
+            "--keep-in-foreground",
+            "--conf-file=/dev/null",
+            "--no-resolv",
+            "--no-hosts",
+        ]);
+        command.args(["--bind-interfaces", "--port=5353", "--user=", "--group=", "--pid-file="]);
+        let _dnsmasq = Program::start(command.args(["--log-facility=-", &server, &listen]));
+        until("dnsmasq listens", || TcpStream::connect((place.loopback.ip(9), 5353)).is_ok());
+        for (at, port) in [(place.ip(1), 8600), (place.ip(9), 5353)] {
+            let both = [place.ip(2), place.ip(3)];
+            assert_eq!(dig(&at, port, &[BILLING]), both);
+            assert_eq!(dig(&at, port, &["+tcp", BILLING]), both);
+            let targets =
+                [2, 3].map(|n| format!("1 1 9000 n{n}.chisme.test.node.chisme.internal."));
+            assert_eq!(dig(&at, port, &["_billing._tcp.service.chisme.internal", "SRV"]), targets);
+            assert_eq!(dig(&at, port, &["n2.node.chisme.internal"]), [place.ip(2)]);
+        }
+        // dnsmasq must not remember the answer.
+        place.agents[1].run(&["services", "drain", "billing"]).expect_success();
+        until("the agent knows it", || place.instances() == 1);
+        assert_eq!(dig(&place.ip(9), 5353, &[BILLING]), [place.ip(3)]);
+    }
+
+    /// The C library asks only port 53, so this needs root.
+    #[test]
+    fn c_library_finds_services() {
+        if !needs::namespaces() {
+            return;
+        }
+        let place = DnsFixture::start(53);
+        let dir = TempDir::new().expect("a directory");
+        let config = dir.path().join("resolv.conf");
+        fs::write(&config, format!("nameserver {}\n", place.ip(1))).expect("written");
+        let script = "mount --bind \"$0\" /etc/resolv.conf && getent ahosts \"$1\"";
+        let mut command = Command::new("unshare");
+        command.args(["--mount", "sh", "-c", script]).arg(config).arg(BILLING);
+        let found = Run::of(&mut command).expect_success();
+        assert!(found.contains(&place.ip(2)) && found.contains(&place.ip(3)), "{found}");
+    }
+
+    /// The configuration is that of the guide.
+    #[test]
+    fn haproxy_follows_a_service() {
+        let Some(haproxy) = needs::tool("haproxy") else { return };
+        let place = DnsFixture::start(8600);
+        for host in [2, 3] {
+            let at = (place.loopback.ip(host), SERVICE_PORT);
+            let listener = TcpListener::bind(at).expect("the address is ours");
+            std::thread::spawn(move || {
+                for client in listener.incoming().flatten() {
+                    let _ = (&client).write_all(&[host]);
+                }
+            });
+        }
+        let guide = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/README.md"));
+        let guide = guide.expect("it is there");
+        let start = guide.find("resolvers chisme\n").expect("the recipe");
+        let recipe = guide[start..].split("```").next().expect("its end");
+        let recipe = recipe.replace("127.0.0.1:8600", &format!("{}:8600", place.ip(1)));
+        let recipe = recipe.replace("bind :80", &format!("bind {}:80", place.ip(9)));
+        let dir = TempDir::new().expect("a directory");
+        let config = dir.path().join("haproxy.cfg");
+        let defaults = "defaults\n    mode tcp\n    timeout connect 1s\n    timeout client 5s\n    timeout server 5s\n\n";
+        fs::write(&config, format!("{defaults}{recipe}")).expect("written");
+        let _haproxy = Program::start(Command::new(haproxy).arg("-db").arg("-f").arg(&config));
+        // Returns the host that has answered.
+        let call = || {
+            let mut answer = [0];
+            let mut client = TcpStream::connect((place.loopback.ip(9), 80)).ok()?;
+            client.read_exact(&mut answer).ok()?;
+            Some(answer[0])
+        };
+        until("both instances get requests", || {
+            let hosts = [call(), call(), call(), call()];
+            hosts.contains(&Some(2)) && hosts.contains(&Some(3))
+        });
+        place.agents[1].run(&["services", "drain", "billing"]).expect_success();
+        until("only the other one gets requests", || (0..8).all(|_| call() == Some(3)));
+    }
+
+    /// `tests/bench/dns.py` measures how soon.
+    #[test]
+    fn instances_that_have_ended_are_not_in_answers() {
+        let mut place = DnsFixture::start(8600);
+        let sign = TempDir::new().expect("a directory");
+        let check = format!("exec:test -e {}", sign.path().display());
+        let service = ["services", "register", "billing", "--port", "9000", "--check", &check];
+        place.agents[1].run(&service).expect_success();
+        place.agents[2].crash();
+        until("the killed one is gone", || place.instances() == 1);
+        drop(sign);
+        until("the failing one is gone", || place.instances() == 0);
+    }
 }

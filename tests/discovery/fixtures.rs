@@ -1,6 +1,6 @@
 //! Agents with services, and a web server, for the tests of this folder.
 
-use std::net::Ipv4Addr;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
 
@@ -52,17 +52,17 @@ pub(crate) fn web(port: &str) -> [&str; 6] {
     ["python3", "-m", "http.server", "--bind", "127.0.0.1", port]
 }
 
-/// Starts agents with the API at port 4780 of their addresses. Each registers its API as the service `agent`.
+/// Starts agents that serve their API over TCP. Each registers its API as the service `agent`.
 pub(crate) fn agents(loopback: &Loopback, count: u8) -> Vec<Agent> {
     let mut agents = Vec::new();
     for number in 1..=count {
-        let http = format!("{}:4780", loopback.ip(number));
+        let http = loopback.http(number).to_string();
         let spec = Spec::named(&format!("n{number}")).bind(&loopback.at(number));
         agents.push(spec.seeds(&[&loopback.at(1)]).args(&["--http", &http]).start());
     }
-    for agent in &mut agents {
+    for (number, agent) in (1..).zip(&mut agents) {
         agent.expect_ready();
-        put(agent, "/v1/services/agent", &json!({ "port": 4780 }));
+        put(agent, "/v1/services/agent", &json!({ "port": loopback.http(number).port() }));
     }
     agents
 }
@@ -73,11 +73,12 @@ pub(crate) fn put(agent: &Agent, path: &str, body: &Value) {
     assert_eq!(answer.status, 200, "{answer:?}");
 }
 
-/// Returns the response code of a DNS query at port 8600 of `server`, and the data of its answers, sorted.
+/// Returns the response code of a DNS query to `server`, and the data of its answers, sorted.
 #[track_caller]
-pub(crate) fn resolve(server: Ipv4Addr, name: &str, kind: &str) -> (String, Vec<String>) {
+pub(crate) fn resolve(server: SocketAddr, name: &str, kind: &str) -> (String, Vec<String>) {
     let mut command = Command::new("dig");
-    command.args([&format!("@{server}"), "-p", "8600", "+noall", "+comments", "+answer"]);
+    command.args([&format!("@{}", server.ip()), "-p", &server.port().to_string()]);
+    command.args(["+noall", "+comments", "+answer"]);
     let output = Run::of(command.args([&format!("{name}.chisme.internal"), kind])).expect_success();
     let code = output.split("status: ").nth(1).and_then(|rest| rest.split(',').next());
     let mut answers = Vec::new();

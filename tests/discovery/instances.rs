@@ -1,6 +1,6 @@
 //! An instance has an id, an address and tags of its own.
 
-use super::fixtures::{health, resolve};
+use crate::discovery::fixtures::{health, resolve};
 use crate::harness::http_agent::agent;
 use crate::harness::{Agent, Loopback, needs, until};
 
@@ -14,9 +14,9 @@ fn one_node_offers_several_instances_at_their_own_addresses() {
     if needs::tool("dig").is_none() {
         return;
     }
-    let loopback = Loopback::new();
-    let server = loopback.ip(1);
-    let (_first, api) = agent(&loopback, 1, &["--dns", &format!("{server}:8600")]);
+    let loopback = Loopback::with_own_addresses();
+    let server = loopback.dns(1);
+    let (_first, api) = agent(&loopback, 1, &["--dns", &server.to_string()]);
     let (owner, _) = agent(&loopback, 2, &[]);
     run(&owner, "services register web --id web-1 --port 8001");
     run(&owner, "services register web --id web-2 --port 8002 --address 192.0.2.7");
@@ -42,9 +42,9 @@ fn tag_selects_the_same_instances_in_dns_and_in_the_api() {
     if needs::tool("dig").is_none() {
         return;
     }
-    let loopback = Loopback::new();
-    let server = loopback.ip(1);
-    let (standby, api) = agent(&loopback, 1, &["--dns", &format!("{server}:8600")]);
+    let loopback = Loopback::with_own_addresses();
+    let server = loopback.dns(1);
+    let (standby, api) = agent(&loopback, 1, &["--dns", &server.to_string()]);
     let (primary, _) = agent(&loopback, 2, &[]);
     run(&standby, "tags set site=primary");
     run(&standby, "services register db --id standby --port 5432 --meta role=primary");

@@ -4,10 +4,16 @@ mod consul_api;
 mod consul_registration;
 mod dns_server;
 mod fixtures;
-mod instances;
 mod outages;
 mod prometheus;
 mod published_address;
 mod registration;
 mod run_command;
 mod service_persistence;
+
+/// These tests need several loopback addresses.
+#[cfg(target_os = "linux")]
+#[path = "."]
+mod linux {
+    mod instances;
+}

@@ -9,7 +9,7 @@ use crate::harness::{Agent, Loopback, Spec, needs, until};
 
 /// Starts three agents. The first one has DNS and the flags in `more`, and the others offer `web` with their names as ids.
 fn cluster(loopback: &Loopback, more: &[&str]) -> (Vec<Agent>, Api) {
-    let dns = format!("{}:8600", loopback.ip(1));
+    let dns = loopback.dns(1).to_string();
     let (first, api) = agent(loopback, 1, &[&["--dns", &dns], more].concat());
     let mut agents = vec![first];
     for number in [2, 3] {
@@ -31,13 +31,13 @@ fn joining_agent_answers_with_errors() {
         return;
     }
     let loopback = Loopback::new();
-    let (dns, http) = (format!("{}:8600", loopback.ip(2)), format!("{}:4780", loopback.ip(2)));
+    let (dns, http) = (loopback.dns(2).to_string(), loopback.http(2).to_string());
     let spec = Spec::named("n2").bind(&loopback.at(2)).seeds(&[&loopback.at(1)]);
     let _joining =
         spec.args(&["--require-seeds", "true", "--dns", &dns, "--http", &http]).start_ready();
     let api = Api::Tcp(http);
 
-    assert_eq!(resolve(loopback.ip(2), "web.service", "A").0, "SERVFAIL");
+    assert_eq!(resolve(loopback.dns(2), "web.service", "A").0, "SERVFAIL");
     for path in [
         "/v1/health/service/web",
         "/v1/health/state/any",
@@ -54,27 +54,8 @@ fn joining_agent_answers_with_errors() {
     let _seed = agent(&loopback, 1, &[]);
     until("the agent knows that there is no such service", || {
         api.get("/v1/health/service/web").body == "[]"
-            && resolve(loopback.ip(2), "web.service", "A").0 == "NXDOMAIN"
+            && resolve(loopback.dns(2), "web.service", "A").0 == "NXDOMAIN"
     });
-}
-
-#[test]
-fn cut_off_agent_serves_its_last_view() {
-    if needs::tool("dig").is_none() {
-        return;
-    }
-    let loopback = Loopback::new();
-    let (agents, api) = cluster(&loopback, &[]);
-    agents[1].freeze();
-    agents[2].freeze();
-    until("both are down", || {
-        assert_eq!(health(&api, "web?passing").len(), 2, "an instance was dropped");
-        agents[0].view().len() == 1
-    });
-    assert_eq!(agents[0].status()["health"]["state"], "cut_off");
-    assert_eq!(health(&api, "web?passing"), instances(true, true));
-    let both = [2, 3].map(|number| loopback.ip(number).to_string());
-    assert_eq!(resolve(loopback.ip(1), "web.service", "A").1, both);
 }
 
 #[test]
@@ -88,8 +69,11 @@ fn last_view_ends_with_the_stale_timeout() {
 
 #[test]
 fn instances_of_a_crashed_member_stay_listed_as_critical() {
-    let loopback = Loopback::new();
-    let (mut agents, api) = cluster(&loopback, &[]);
+    expect_critical_instance_after_crash(&Loopback::new());
+}
+
+fn expect_critical_instance_after_crash(loopback: &Loopback) {
+    let (mut agents, api) = cluster(loopback, &[]);
     agents[2].crash();
     agents[0].expect("down", &agents[2].name);
     until("it is critical", || health(&api, "web") == instances(true, false));
@@ -107,4 +91,36 @@ fn critical_instances_end_with_the_down_retention() {
     let (mut agents, api) = cluster(&loopback, &["--down-retention", "1s"]);
     agents[2].crash();
     until("it is gone", || health(&api, "web") == [("n2".to_owned(), true)]);
+}
+
+/// Only with several loopback addresses can a test tell whose address it sees.
+#[cfg(target_os = "linux")]
+mod linux {
+    use super::{cluster, expect_critical_instance_after_crash, instances};
+    use crate::discovery::fixtures::{health, resolve};
+    use crate::harness::{Loopback, needs, until};
+
+    #[test]
+    fn cut_off_agent_serves_its_last_view() {
+        if needs::tool("dig").is_none() {
+            return;
+        }
+        let loopback = Loopback::with_own_addresses();
+        let (agents, api) = cluster(&loopback, &[]);
+        agents[1].freeze();
+        agents[2].freeze();
+        until("both are down", || {
+            assert_eq!(health(&api, "web?passing").len(), 2, "an instance was dropped");
+            agents[0].view().len() == 1
+        });
+        assert_eq!(agents[0].status()["health"]["state"], "cut_off");
+        assert_eq!(health(&api, "web?passing"), instances(true, true));
+        let both = [2, 3].map(|number| loopback.ip(number).to_string());
+        assert_eq!(resolve(loopback.dns(1), "web.service", "A").1, both);
+    }
+
+    #[test]
+    fn address_of_a_crashed_member_stays_a_scrape_target() {
+        expect_critical_instance_after_crash(&Loopback::with_own_addresses());
+    }
 }

@@ -43,11 +43,12 @@ fn follow_agents(program: &Path, way: &str, arguments: &[&str]) -> Value {
     let guide = std::fs::read_to_string(guide).expect("the guide");
     let mut recipes = guide.split("```yaml\n").skip(1).filter_map(|text| text.split("```").next());
     let recipe = recipes.find(|text| text.contains(way)).expect("a recipe");
-    let recipe = recipe.replace("127.0.0.1", &loopback.ip(1).to_string()).replace("5s", "1s");
+    let recipe =
+        recipe.replace("127.0.0.1:4780", &loopback.http(1).to_string()).replace("5s", "1s");
     let dir = TempDir::new().expect("made");
     let settings = format!("global: {{scrape_interval: 1s, scrape_timeout: 1s}}\n{recipe}");
     std::fs::write(dir.path().join("scrape.yml"), settings).expect("written");
-    let addr = format!("{}:9090", loopback.ip(9));
+    let addr = loopback.http(9).to_string();
     let mut command = Command::new(program);
     for argument in arguments {
         let argument = argument.replace("DIR", dir.path().to_str().expect("text"));
@@ -59,16 +60,16 @@ fn follow_agents(program: &Path, way: &str, arguments: &[&str]) -> Value {
 
     let expect = |last: u8| {
         let wanted: BTreeSet<_> =
-            (1..=last).map(|number| format!("{}:4780", loopback.ip(number))).collect();
+            (1..=last).map(|number| loopback.http(number).to_string()).collect();
         until_some(&format!("{wanted:?} are scraped"), || {
             let targets = targets(&program);
             targets.keys().eq(&wanted).then_some(targets)
         })
     };
-    let labels = expect(5).remove(&format!("{}:4780", loopback.ip(2)));
+    let labels = expect(5).remove(&loopback.http(2).to_string());
     agents[4].crash();
     expect(4);
-    let crashed = format!("{}:4780", loopback.ip(5));
+    let crashed = loopback.http(5).to_string();
     let all = program.get("/api/v1/targets?state=active").body;
     assert!(all.contains(&crashed), "the target is gone, so `up == 0` cannot fire: {all}");
     labels.expect("it is scraped")

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::fixtures::AgentFixture;
 use crate::harness::wait::until_some;
-use crate::harness::{Agent, Host, Net, Program, Run, Spec, needs, until};
+use crate::harness::{Agent, Program, Run, Spec, needs, until};
 
 /// Returns the only row of `chisme services --json`, once `condition` holds for it.
 #[track_caller]
@@ -17,34 +17,7 @@ fn row_when(agent: &Agent, what: &str, condition: impl Fn(&Value) -> bool) -> Va
     })
 }
 
-fn web_server(host: &Host, bind: &str) -> Program {
-    // `python3 -m http.server` would first look its own name up, and these hosts have no name server.
-    let script = "import http.server, socketserver, sys\n\
-                  socketserver.TCPServer.allow_reuse_address = True\n\
-                  socketserver.TCPServer((sys.argv[1], 9002), http.server.SimpleHTTPRequestHandler).serve_forever()";
-    Program::start(host.command("python3").args(["-c", script, bind]))
-}
-
-#[test]
-fn service_is_published_only_where_it_listens() {
-    let Some(net) = Net::build(1) else { return };
-    let host = net.host(1);
-    let agent = Spec::named("n1").on(host).no_seeds().start_ready();
-    let on_loopback = web_server(host, "127.0.0.1");
-    let check = "http://127.0.0.1:9002/";
-    agent
-        .run(&["services", "register", "web", "--port", "9002", "--check", check])
-        .expect_success();
-    let row = row_when(&agent, "the reason is shown", |row| row.to_string().contains("0.0.0.0"));
-    assert_eq!(row["service"]["status"], "starting");
-
-    drop(on_loopback);
-    let _on_ipv4 = web_server(host, "0.0.0.0");
-    let row = row_when(&agent, "it runs", |row| row["service"]["status"] == "running");
-    assert_eq!(row["addrs"], serde_json::json!([format!("{}:9002", host.ip())]));
-}
-
-/// Answers over TLS after 1.5 s, which is longer than the default timeout. The arguments are a directory and an address.
+/// Answers over TLS after 1.5 s, which is longer than the default timeout. The arguments are a directory, an address and a port.
 const SLOW_HTTPS_SERVER: &str = "
 import http.server, ssl, sys, time
 class Handler(http.server.BaseHTTPRequestHandler):
@@ -54,7 +27,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
         self.end_headers()
 context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
 context.load_cert_chain(sys.argv[1] + '/cert.pem', sys.argv[1] + '/key.pem')
-server = http.server.ThreadingHTTPServer((sys.argv[2], 8443), Handler)
+server = http.server.ThreadingHTTPServer((sys.argv[2], int(sys.argv[3])), Handler)
 server.socket = context.wrap_socket(server.socket, server_side=True)
 print('listening', flush=True)
 server.serve_forever()
@@ -65,18 +38,20 @@ fn https_check_verifies_the_certificate_and_honours_its_timeout() {
     let Some(openssl) = needs::tool("openssl") else { return };
     let place = AgentFixture::new();
     let ip = place.loopback.ip(1).to_string();
+    let port = place.loopback.service(1).port().to_string();
     let dir = tempfile::tempdir().expect("made");
     let arguments = format!(
-        "req -x509 -newkey ed25519 -nodes -keyout key.pem -out cert.pem -subj /CN=web \
+        "req -x509 -newkey rsa:2048 -nodes -keyout key.pem -out cert.pem -subj /CN=web \
          -addext subjectAltName=IP:{ip} -addext basicConstraints=CA:FALSE"
     );
     Run::of(Command::new(openssl).args(arguments.split(' ')).current_dir(&dir)).expect_success();
     let mut python = Command::new("python3");
-    let server = Program::start(python.args(["-c", SLOW_HTTPS_SERVER]).arg(dir.path()).arg(&ip));
+    let server =
+        Program::start(python.args(["-c", SLOW_HTTPS_SERVER]).arg(dir.path()).args([&ip, &port]));
     server.expect("listening");
     let register = |agent: &Agent, more: &str| {
         let command = format!(
-            "services register web --port 8443 --check https://{ip}:8443/ --check-timeout 20s {more}"
+            "services register web --port {port} --check https://{ip}:{port}/ --check-timeout 20s {more}"
         );
         agent.run(&command.split_whitespace().collect::<Vec<_>>()).expect_success();
     };
@@ -93,4 +68,39 @@ fn https_check_verifies_the_certificate_and_honours_its_timeout() {
     let trusting = spec.env("SSL_CERT_FILE", roots.to_str().expect("text")).start_ready();
     register(&trusting, "");
     row_when(&trusting, "it runs", |row| row["service"]["status"] == "running");
+}
+
+/// This test needs network namespaces.
+#[cfg(target_os = "linux")]
+mod linux {
+    use super::row_when;
+    use crate::harness::{Host, Net, Program, Spec};
+
+    fn web_server(host: &Host, bind: &str) -> Program {
+        // `python3 -m http.server` would first look its own name up, and these hosts have no name server.
+        let script = "import http.server, socketserver, sys\n\
+                  socketserver.TCPServer.allow_reuse_address = True\n\
+                  socketserver.TCPServer((sys.argv[1], 9002), http.server.SimpleHTTPRequestHandler).serve_forever()";
+        Program::start(host.command("python3").args(["-c", script, bind]))
+    }
+
+    #[test]
+    fn service_is_published_only_where_it_listens() {
+        let Some(net) = Net::build(1) else { return };
+        let host = net.host(1);
+        let agent = Spec::named("n1").on(host).no_seeds().start_ready();
+        let on_loopback = web_server(host, "127.0.0.1");
+        let check = "http://127.0.0.1:9002/";
+        agent
+            .run(&["services", "register", "web", "--port", "9002", "--check", check])
+            .expect_success();
+        let row =
+            row_when(&agent, "the reason is shown", |row| row.to_string().contains("0.0.0.0"));
+        assert_eq!(row["service"]["status"], "starting");
+
+        drop(on_loopback);
+        let _on_ipv4 = web_server(host, "0.0.0.0");
+        let row = row_when(&agent, "it runs", |row| row["service"]["status"] == "running");
+        assert_eq!(row["addrs"], serde_json::json!([format!("{}:9002", host.ip())]));
+    }
 }

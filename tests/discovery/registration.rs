@@ -1,16 +1,14 @@
 //! Programs register services through the HTTP API, with a lease or as owners.
 
-use std::fs;
 use std::time::Instant;
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use super::fixtures::AgentFixture;
 use crate::harness::cli::start;
 use crate::harness::http::Api;
 use crate::harness::http_agent::{SIDECAR, agent, sidecar};
-use crate::harness::{Loopback, Spec, chisme, secs, turn, until};
+use crate::harness::{Loopback, Spec, chisme, secs, until};
 
 /// Registers by lease, and stops to renew it.
 #[test]
@@ -158,25 +156,35 @@ fn python_service_is_found_and_gone_after_its_death() {
     until("the other instance goes on", || second.lines().len() > lines + 3);
 }
 
-/// Each change has its own copy of all services. The events must not keep these copies.
-#[test]
-fn many_registrations_take_little_memory() {
-    turn::take();
-    let place = AgentFixture::new();
-    let agent = place.start(&[]);
-    let api = Api::of(place.path());
-    let private_kib = || {
-        let status = fs::read_to_string(format!("/proc/{}/status", agent.pid().as_raw_pid()));
-        let status = status.expect("it runs");
-        let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"));
-        let size = line.expect("Linux").trim().trim_end_matches(" kB");
-        size.parse::<u64>().expect("a number")
-    };
-    let before = private_kib();
-    for number in 0..600 {
-        let path = format!("/v1/services/s{number}");
-        assert_eq!(api.send("PUT", &path, "", r#"{"port": 80}"#).status, 200);
+/// This test reads `/proc`.
+#[cfg(target_os = "linux")]
+mod linux {
+    use std::fs;
+
+    use crate::discovery::fixtures::AgentFixture;
+    use crate::harness::http::Api;
+    use crate::harness::turn;
+
+    /// Each change has its own copy of all services. The events must not keep these copies.
+    #[test]
+    fn many_registrations_take_little_memory() {
+        turn::take();
+        let place = AgentFixture::new();
+        let agent = place.start(&[]);
+        let api = Api::of(place.path());
+        let private_kib = || {
+            let status = fs::read_to_string(format!("/proc/{}/status", agent.pid().as_raw_pid()));
+            let status = status.expect("it runs");
+            let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"));
+            let size = line.expect("Linux").trim().trim_end_matches(" kB");
+            size.parse::<u64>().expect("a number")
+        };
+        let before = private_kib();
+        for number in 0..600 {
+            let path = format!("/v1/services/s{number}");
+            assert_eq!(api.send("PUT", &path, "", r#"{"port": 80}"#).status, 200);
+        }
+        let more = private_kib() - before;
+        assert!(more < 10_000, "{more} KiB");
     }
-    let more = private_kib() - before;
-    assert!(more < 10_000, "{more} KiB");
 }

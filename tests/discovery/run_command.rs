@@ -99,19 +99,6 @@ fn program_below_a_shell_ends_with_chisme_run() {
     }
 }
 
-#[test]
-fn program_that_goes_to_the_background_is_reported() {
-    let place = AgentFixture::new();
-    let _agent = place.start(&[]);
-    // The daemon ends when the test removes its directory.
-    let daemon = r#"setsid sh -c 'while [ -e "$0" ]; do sleep 0.1; done' "$0" & exit 5"#;
-    let dir = place.path().to_str().expect("text");
-    let run = ["run", "--service", "web:80", "--", "sh", "-c", daemon, dir];
-    let mut program = start(place.path(), &run);
-    program.expect("the program has gone to the background");
-    assert_eq!(program.expect_end(), Some(5));
-}
-
 /// SIGTERM closes the port, and open requests end later.
 const CLOSES_PORT: &str = "
 import http.server, signal, threading, time
@@ -213,9 +200,10 @@ fn program_is_registered_while_it_works() {
     let (n2, other) = agent(&loopback, 2, &[]);
     n1.expect("up", &n2.name);
     let broken = tempfile::NamedTempFile::new().expect("made").into_temp_path();
-    let server = format!("{}:9002", loopback.ip(1));
+    let server = loopback.service(1).to_string();
+    let service = format!("billing:{}", loopback.service(1).port());
     let check = format!("http://{server}/");
-    let options = ["run", "--service", "billing:9002", "--check", &check, "--interval", "1s", "--"];
+    let options = ["run", "--service", &service, "--check", &check, "--interval", "1s", "--"];
     let program =
         ["python3", "-c", PYTHON_SERVICE, &server, broken.to_str().expect("a plain path")];
     let status = || {
@@ -278,4 +266,83 @@ fn program_gets_each_signal_once() {
     kill_process(pid, Signal::TERM).expect("it runs");
     assert_eq!(terminal.expect_end(), Some(143));
     assert!(!terminal.expect("second").contains("third"));
+}
+
+/// A shell that prints the id of its parent, and then waits for a web server on `port`.
+fn shell_with_server(port: u16) -> String {
+    format!("echo supervisor=$PPID; {}; echo ended", web(&port.to_string()).join(" "))
+}
+
+fn parse_pid(text: &str) -> Pid {
+    let digits = text.split(|c: char| !c.is_ascii_digit()).find(|part| !part.is_empty());
+    digits.and_then(|digits| Pid::from_raw(digits.parse().ok()?)).expect("a process id")
+}
+
+#[test]
+fn program_ends_when_its_supervisor_is_killed() {
+    let loopback = Loopback::new();
+    let (agent, _) = agent(&loopback, 1, &[]);
+    let port = loopback.service(1).port();
+    for role in [&["--service", "web:80"][..], &["--leader", "job", "--max-candidates", "1"]] {
+        let script = shell_with_server(port);
+        let mut run = start(agent.dir(), &[&["run"], role, &["--", "sh", "-c", &script]].concat());
+        let supervisor = parse_pid(&run.expect("supervisor="));
+        until("the server runs", || answers(port));
+        kill_process(supervisor, Signal::KILL).expect("it runs");
+        assert_eq!(run.expect_end(), Some(137));
+        assert!(!answers(port), "the server has outlived `chisme run`");
+    }
+}
+
+/// On a terminal, the program shares its process group with `chisme run`.
+#[test]
+fn program_on_a_terminal_ends_when_chisme_run_is_killed() {
+    let loopback = Loopback::new();
+    let (agent, _) = agent(&loopback, 1, &[]);
+    let port = loopback.service(1).port();
+    // The terminal closes with `chisme run`, which must not be what ends the server.
+    let script = format!("trap \"\" HUP; {}", shell_with_server(port));
+    let run = format!("echo 'pid'=$$.; exec {CHISME} run --service web:80 -- sh -c '{script}'");
+    let terminal = Terminal::run(&run, &agent);
+    let run = parse_pid(&terminal.expect("pid="));
+    until("the server runs", || answers(port));
+    kill_process(run, Signal::KILL).expect("it runs");
+    until("the server has ended", || !answers(port));
+}
+
+/// The entry point of a container may start the agent, and then become `chisme run`.
+#[test]
+fn earlier_child_of_chisme_run_keeps_running() {
+    let loopback = Loopback::new();
+    let (agent, _) = agent(&loopback, 1, &[]);
+    let port = loopback.service(1).port();
+    let server = web(&port.to_string()).join(" ");
+    let run = format!("{CHISME} run --leader job --max-candidates 1 -- true");
+    let script = format!("{server} & echo server=$!; exec {run}");
+    let mut shell = Command::new("sh");
+    let mut run = Program::start(shell.env("CHISME_RUNTIME_DIR", agent.dir()).args(["-c", &script]));
+    let server = parse_pid(&run.expect("server="));
+    assert_eq!(run.expect_end(), Some(0));
+    until("the server answers", || answers(port));
+    kill_process(server, Signal::KILL).expect("it still runs");
+}
+
+/// Only on Linux can `chisme run` find a process that has left the process group.
+#[cfg(target_os = "linux")]
+mod linux {
+    use crate::discovery::fixtures::AgentFixture;
+    use crate::harness::cli::start;
+
+    #[test]
+    fn program_that_goes_to_the_background_is_reported() {
+        let place = AgentFixture::new();
+        let _agent = place.start(&[]);
+        // The daemon ends when the test removes its directory.
+        let daemon = r#"setsid sh -c 'while [ -e "$0" ]; do sleep 0.1; done' "$0" & exit 5"#;
+        let dir = place.path().to_str().expect("text");
+        let run = ["run", "--service", "web:80", "--", "sh", "-c", daemon, dir];
+        let mut program = start(place.path(), &run);
+        program.expect("the program has gone to the background");
+        assert_eq!(program.expect_end(), Some(5));
+    }
 }

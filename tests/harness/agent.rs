@@ -9,14 +9,13 @@ use std::process::{Child, ExitStatus, Stdio};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::Spec;
-use super::cli;
 use super::run::Run;
 use super::wait::{DEADLINE, until, until_some};
+use super::{Spec, cli, needs};
 
 /// The events of a suspicion that does not end with a Down.
 const SUSPICION: [&str; 3] = ["suspect", "busy", "recovered"];
@@ -52,6 +51,7 @@ pub(crate) struct Agent {
 
 impl Agent {
     pub(super) fn start(spec: Spec) -> Self {
+        needs::raise_open_files();
         let mut own_dir = None;
         let dir = match &spec.dir {
             Some(dir) => dir.clone(),
@@ -223,8 +223,11 @@ impl Agent {
     /// a datagram.
     pub(crate) fn freeze(&self) {
         self.signal(Signal::STOP);
-        let tasks = format!("/proc/{}/task", self.pid().as_raw_nonzero());
-        until(&format!("{} has stopped", self.name), || all_are_stopped(&tasks));
+        // The kernel tells the parent when the last thread has stopped.
+        let options = WaitIdOptions::STOPPED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+        until(&format!("{} has stopped", self.name), || {
+            waitid(WaitId::Pid(self.pid()), options).expect("it is our child").is_some()
+        });
     }
 
     /// Resumes it with SIGCONT.
@@ -327,16 +330,4 @@ fn read_log(mut pipe: impl Read + Send + 'static, log: Arc<Mutex<String>>) {
             log.lock().expect("not poisoned").push_str(&text);
         }
     });
-}
-
-fn all_are_stopped(tasks: &str) -> bool {
-    for task in std::fs::read_dir(tasks).expect("the process is there").flatten() {
-        let Ok(stat) = std::fs::read_to_string(task.path().join("stat")) else { continue };
-        // The state follows the name, which stands in parentheses.
-        let state = stat.rsplit_once(") ").map(|(_, rest)| rest.chars().next());
-        if state != Some(Some('T')) {
-            return false;
-        }
-    }
-    true
 }

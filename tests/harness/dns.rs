@@ -31,7 +31,7 @@ impl Dns {
 
     /// Starts it on loopback. Returns none if dnsmasq is not installed.
     pub(crate) fn on_loopback(loopback: &Loopback) -> Option<Self> {
-        let at = SocketAddr::new(loopback.ip(253).into(), 5353);
+        let at = loopback.dns(9);
         needs::tool("dnsmasq").map(|_| Self::launch(None, at))
     }
 

@@ -5,9 +5,9 @@ use std::process::Command;
 use super::http::Api;
 use super::{Agent, Loopback, Program, Spec};
 
-/// Starts an agent with the API at a port of its own address.
+/// Starts an agent that serves its API over TCP.
 pub(crate) fn agent(loopback: &Loopback, number: u8, more: &[&str]) -> (Agent, Api) {
-    let http = format!("{}:4780", loopback.ip(number));
+    let http = loopback.http(number).to_string();
     let spec = Spec::named(&format!("n{number}")).bind(&loopback.at(number));
     let spec = if number == 1 { spec.no_seeds() } else { spec.seeds(&[&loopback.at(1)]) };
     (spec.args(&["--http", &http]).args(more).start_ready(), Api::Tcp(http))

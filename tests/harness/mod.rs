@@ -9,8 +9,8 @@
 //! | `agent` | one `chisme agent` process: its event lines, signals and exit status |
 //! | `cluster` | several agents of one cluster |
 //! | `pair` | two agents, of which one is changed and one observed |
-//! | `net` | hosts in network namespaces on one bridge, with partitions and loss by nftables |
-//! | `loopback` | addresses of 127.0.0.0/8 that no other test uses |
+//! | `net` | hosts in network namespaces on one bridge, with partitions and loss by nftables (Linux) |
+//! | `loopback` | loopback ports that no other test uses |
 //! | `dns` | a dnsmasq process with records that can change |
 //! | `relay` | a UDP relay that records datagrams |
 //! | `program` | any other process, and the lines that it prints |

@@ -56,15 +56,26 @@ pub(crate) fn python(minor: u8) -> Option<PathBuf> {
     Some(python)
 }
 
-/// Raises the limit of open files as far as possible. Returns whether it is at least `count` then.
+/// Returns whether this process can have `count` open files.
 pub(crate) fn open_files(count: u64) -> bool {
-    let maximum = getrlimit(Resource::Nofile).maximum;
-    if maximum.is_some_and(|maximum| maximum < count) {
+    raise_open_files();
+    if getrlimit(Resource::Nofile).current.is_some_and(|limit| limit < count) {
         cannot_run(&format!("the hard limit of open files is below {count}"));
         return false;
     }
-    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).expect("it is allowed");
     true
+}
+
+/// Raises the limit of open files. On macOS it starts at 256, too few for the pipes and sockets of parallel tests.
+pub(crate) fn raise_open_files() {
+    /// macOS may refuse more, even without a hard limit.
+    const OPEN_MAX: u64 = 10_240;
+    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+    let wanted = maximum.unwrap_or(OPEN_MAX).min(OPEN_MAX);
+    if current.is_some_and(|current| current < wanted) {
+        let limit = Rlimit { current: Some(wanted), maximum };
+        setrlimit(Resource::Nofile, limit).expect("it is allowed");
+    }
 }
 
 /// Returns the path of a browser, if one is installed.

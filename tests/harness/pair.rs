@@ -12,20 +12,24 @@ use super::{Agent, Loopback, Spec, chisme, until};
 pub(crate) struct Pair {
     dirs: [TempDir; 2],
     pub(crate) agents: [Agent; 2],
-    pub(crate) addrs: [String; 2],
+    pub(crate) loopback: Loopback,
 }
 
 impl Pair {
     /// Starts both agents. `arguments` are for the first one.
     pub(crate) fn new(arguments: &[&str]) -> Self {
+        Self::on(Loopback::new(), arguments)
+    }
+
+    /// Like [`new`](Self::new), on the hosts 1 and 2 of `loopback`.
+    pub(crate) fn on(loopback: Loopback, arguments: &[&str]) -> Self {
         let dirs = [(); 2].map(|()| TempDir::new().expect("a directory"));
-        let loopback = Loopback::new();
         let addrs = [loopback.at(1), loopback.at(2)];
         let first = Spec::named("n1").no_seeds().bind(&addrs[0]).runtime_dir(dirs[0].path());
         let second = Spec::named("n2").seeds(&[&addrs[0]]).bind(&addrs[1]);
         let first = first.args(arguments).start_ready();
         let agents = [first, second.runtime_dir(dirs[1].path()).start_ready()];
-        let pair = Self { dirs, agents, addrs };
+        let pair = Self { dirs, agents, loopback };
         until("they see each other", || pair.agents.iter().all(|agent| agent.view().len() == 1));
         pair
     }

@@ -34,6 +34,8 @@ pub(crate) fn run_with_pause(
                 thread::park_timeout(Duration::from_millis(2));
                 continue;
             };
+            // On macOS, a connection inherits the mode of its listener.
+            client.set_nonblocking(false).expect("a socket");
             let server = UnixStream::connect(agent.dir().join(&socket)).expect("it runs");
             forward(&client, &server, |request| {
                 if let Some(fault) = fault.take_if(|_| request.contains(marker)) {

@@ -112,6 +112,7 @@ fn read_to_end(mut pipe: impl Read + Send + 'static) -> JoinHandle<Vec<u8>> {
 }
 
 /// Returns what each thread of a process is doing: its name, its state and processor time, and where it waits.
+/// Empty on systems without `/proc`.
 fn threads_of(process: u32) -> String {
     let mut lines = String::new();
     let Ok(threads) = std::fs::read_dir(format!("/proc/{process}/task")) else { return lines };

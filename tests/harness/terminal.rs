@@ -17,18 +17,17 @@ pub(crate) struct Terminal {
 }
 
 impl Terminal {
-    /// Runs a shell command for an agent. `script` gives it a terminal, and writes what appears there to a file.
+    /// Runs a shell command for an agent. `terminal.py` gives it a terminal, and prints what appears there.
     pub(crate) fn run(command: &str, agent: &Agent) -> Self {
         let screen = NamedTempFile::new().expect("made");
-        let mut process = Command::new("script")
-            .args(["--quiet", "--flush", "--return", "--command", command])
-            .arg(screen.path())
+        let mut process = Command::new("python3")
+            .args(["-c", include_str!("terminal.py"), command])
             .env("CHISME_RUNTIME_DIR", agent.dir())
             .env("TERM", "xterm")
             .stdin(Stdio::piped())
-            .stdout(Stdio::null())
+            .stdout(screen.reopen().expect("it is there"))
             .spawn()
-            .expect("`script` of util-linux");
+            .expect("Python starts");
         let keys = process.stdin.take().expect("a pipe");
         Self { process, keys, screen }
     }

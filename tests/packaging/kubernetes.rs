@@ -88,8 +88,8 @@ fn expect_agent_to_run(file: &str) {
     let seed = &kind("Service").expect(file)["metadata"]["name"];
     assert_eq!(variables.remove("CHISME_CONNECT").as_deref(), seed.as_str(), "{file}");
     let http = variables.remove("CHISME_HTTP").expect("an address");
-    let http = http.replace("[::]", &loopback.ip(1).to_string());
-    assert!(http.ends_with(":4780"));
+    assert_eq!(http, "[::]:4780", "{file}");
+    let http = loopback.http(1).to_string();
     let secret = find(&pod["spec"]["volumes"], |one| one["secret"]["secretName"] == "chisme");
     let mount = find(&agent["volumeMounts"], |one| one["name"] == secret["name"]);
     let cookie_file = format!("{}/cookie", mount["mountPath"].as_str().expect("a path"));

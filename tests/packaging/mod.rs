@@ -1,5 +1,11 @@
 //! The files in `crates/chisme-cli/packaging`: packages, containers and Kubernetes manifests.
 
-mod containers;
 mod kubernetes;
-mod packages;
+
+/// The images and packages are built for Linux.
+#[cfg(target_os = "linux")]
+#[path = "."]
+mod linux {
+    mod containers;
+    mod packages;
+}

@@ -5,7 +5,7 @@ use crate::harness::{Loopback, Spec, secs, until, whenever_until};
 /// The stranger knows the cookie, and a member that is not so strict.
 #[test]
 fn nodes_outside_of_allowed_networks_are_ignored() {
-    let loopback = Loopback::new();
+    let loopback = Loopback::with_own_addresses();
     let only = |host| format!("{}/32", loopback.ip(host));
     let strict = Spec::named("n1").no_seeds().bind(&loopback.at(1));
     let one = strict.args(&["--allow", &only(2)]).start_ready();

@@ -1,17 +1,16 @@
 //! Where cookies come from, the warning about weak ones, and who does not get them.
 
 use std::fs;
-use std::os::unix::process::ExitStatusExt as _;
 use std::path::Path;
 use std::process::Command;
 
-use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, prlimit};
+use rustix::process::Signal;
 use tempfile::TempDir;
 
 use crate::harness::cli::CHISME;
 use crate::harness::run::clean;
 use crate::harness::wait::until_some;
-use crate::harness::{Loopback, Program, Run, Spec, needs, write_private};
+use crate::harness::{Program, Run, Spec, write_private};
 
 const WARNING: &str = "was not made by `chisme cookie`";
 
@@ -104,25 +103,37 @@ fn child_processes_do_not_inherit_the_cookie() {
     }
 }
 
-/// A core dump would contain the cookie.
-#[test]
-fn agent_leaves_no_core_dump() {
-    let dir = TempDir::new().expect("a directory");
-    let allow = |pid| {
-        let limit = getrlimit(Resource::Core).maximum;
-        prlimit(Some(pid), Resource::Core, Rlimit { current: limit, maximum: limit })
-            .expect("the process is ours");
-    };
-    let mut other =
-        Command::new("sleep").arg("60").current_dir(&dir).spawn().expect("coreutils are there");
-    allow(Pid::from_child(&other));
-    kill_process(Pid::from_child(&other), Signal::ABORT).expect("it runs");
-    if !other.wait().expect("it is our child").core_dumped() {
-        return needs::say("skipped: this machine keeps no core dumps");
+/// This test needs `prlimit`.
+#[cfg(target_os = "linux")]
+mod linux {
+    use std::os::unix::process::ExitStatusExt as _;
+    use std::process::Command;
+
+    use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, prlimit};
+    use tempfile::TempDir;
+
+    use crate::harness::{Spec, needs};
+
+    /// A core dump would contain the cookie.
+    #[test]
+    fn agent_leaves_no_core_dump() {
+        let dir = TempDir::new().expect("a directory");
+        let allow = |pid| {
+            let limit = getrlimit(Resource::Core).maximum;
+            prlimit(Some(pid), Resource::Core, Rlimit { current: limit, maximum: limit })
+                .expect("the process is ours");
+        };
+        let mut other =
+            Command::new("sleep").arg("60").current_dir(&dir).spawn().expect("coreutils are there");
+        allow(Pid::from_child(&other));
+        kill_process(Pid::from_child(&other), Signal::ABORT).expect("it runs");
+        if !other.wait().expect("it is our child").core_dumped() {
+            return needs::say("skipped: this machine keeps no core dumps");
+        }
+        let mut agent = Spec::named("n1").no_seeds().bind("127.0.0.1:0").start_ready();
+        allow(agent.pid());
+        agent.signal(Signal::ABORT);
+        let status = agent.ended();
+        assert!(status.signal().is_some() && !status.core_dumped(), "{status:?}");
     }
-    let mut agent = Spec::named("n1").no_seeds().bind(&Loopback::new().at(1)).start_ready();
-    allow(agent.pid());
-    agent.signal(Signal::ABORT);
-    let status = agent.ended();
-    assert!(status.signal().is_some() && !status.core_dumped(), "{status:?}");
 }

@@ -71,7 +71,10 @@ fn running_cluster_moves_to_required_encryption_without_downtime() {
 
 #[test]
 fn required_encryption_rejects_plain_datagrams() {
-    let loopback = Loopback::new();
+    expect_plain_datagrams_to_be_rejected(&Loopback::new());
+}
+
+fn expect_plain_datagrams_to_be_rejected(loopback: &Loopback) {
     let strict = Spec::named("n1").no_seeds().bind(&loopback.at(1));
     let strict = strict.env("CHISME_ENCRYPT", "required").start_ready();
     let second = Spec::named("n2").seeds(&[&loopback.at(1)]).bind(&loopback.at(2));
@@ -87,4 +90,16 @@ fn required_encryption_rejects_plain_datagrams() {
     let encrypting = second.args(&["--encrypt", "true"]).start_ready();
     strict.expect_view(&[&encrypting.name]);
     Spec::named("n3").args(&["--encrypt", "always"]).run().expect_refused(&["required"]);
+}
+
+/// Only with several loopback addresses can a test tell whose address it sees.
+#[cfg(target_os = "linux")]
+mod linux {
+    use super::expect_plain_datagrams_to_be_rejected;
+    use crate::harness::Loopback;
+
+    #[test]
+    fn status_names_the_address_that_sends_plain_datagrams() {
+        expect_plain_datagrams_to_be_rejected(&Loopback::with_own_addresses());
+    }
 }

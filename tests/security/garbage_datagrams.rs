@@ -1,9 +1,12 @@
 //! Datagrams that are not authentic: they change nothing, are counted by reason, and get no answer.
 
 use std::net::{SocketAddr, UdpSocket};
+use std::process::Command;
 use std::time::Duration;
 
-use crate::harness::{Agent, Loopback, Spec, secs, turn, until, whenever_until};
+use socket2::SockRef;
+
+use crate::harness::{Agent, Loopback, Run, Spec, secs, turn, until, whenever_until};
 
 /// The maximum length of a UDP payload.
 const LARGEST: usize = 65_507;
@@ -24,7 +27,9 @@ impl AttackedPair {
         let two = Spec::named("n2").seeds(&[&loopback.at(1)]).bind(&loopback.at(2)).start_ready();
         one.expect_view(&[&two.name]);
         two.expect_view(&[&one.name]);
-        let stranger = UdpSocket::bind((loopback.ip(66), 0)).expect("loopback");
+        let stranger = UdpSocket::bind(loopback.at(9)).expect("loopback");
+        // On macOS, the default buffer limits a datagram to 9,216 bytes.
+        SockRef::from(&stranger).set_send_buffer_size(2 * LARGEST).expect("a size");
         stranger.set_read_timeout(Some(Duration::from_millis(300))).expect("a timeout");
         Self { loopback, one, two, stranger }
     }
@@ -112,10 +117,9 @@ fn flood_leaves_views_and_memory_unchanged() {
 }
 
 fn resident_kib(agent: &Agent) -> u64 {
-    let path = format!("/proc/{}/status", agent.pid().as_raw_nonzero());
-    let status = std::fs::read_to_string(path).expect("the process is there");
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("a line");
-    line.trim().trim_end_matches("kB").trim().parse().expect("a number")
+    let pid = agent.pid().as_raw_nonzero().to_string();
+    let size = Run::of(Command::new("ps").args(["-o", "rss=", "-p", &pid])).expect_success();
+    size.trim().parse().expect("a number")
 }
 
 /// Returns pseudo-random bytes (xorshift), the same for the same seed.

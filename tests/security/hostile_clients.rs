@@ -2,36 +2,29 @@
 //!
 //! `tests/bench/readers.py` measures how long requests take under the same attacks.
 
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};
-use std::time::{Duration, Instant};
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::time::Duration;
 
 use serde_json::{Value, json};
 use socket2::{Domain, Socket, Type};
 
 use crate::harness::http::Api;
 use crate::harness::wait::DEADLINE;
-use crate::harness::{Agent, Loopback, Spec, needs, secs, turn, until};
-
-/// More connections than a listener keeps.
-const FLOOD: usize = 1400;
+use crate::harness::{Agent, Loopback, Spec};
 
 /// An agent that listens for HTTP and DNS.
 struct Target {
     loopback: Loopback,
     agent: Agent,
-    http: SocketAddr,
-    dns: SocketAddr,
 }
 
 impl Target {
-    fn start() -> Self {
-        let loopback = Loopback::new();
-        let http = SocketAddr::from((loopback.ip(1), 4780));
-        let dns = SocketAddr::from((loopback.ip(1), 8600));
+    fn start(loopback: Loopback) -> Self {
+        let (http, dns) = (loopback.http(1), loopback.dns(1));
         let spec = Spec::named("n1").no_seeds().bind(&loopback.at(1));
         let agent = spec.args(&["--http", &http.to_string(), "--dns", &dns.to_string()]);
-        Self { agent: agent.start_ready(), loopback, http, dns }
+        Self { agent: agent.start_ready(), loopback }
     }
 
     #[track_caller]
@@ -40,21 +33,12 @@ impl Target {
         assert_eq!(answer.status, 200, "{answer:?}");
     }
 
-    /// Makes lists of all services larger than the kernel's send buffer. Each row repeats the tags, and JSON doubles a quote.
-    fn publish_long_lists(&self) {
-        let quotes = "\"".repeat(4000);
-        self.put("/v1/tags", &json!({ "a": quotes, "b": quotes, "c": quotes }));
-        for number in 0..200 {
-            self.put(&format!("/v1/services/s{number}"), &json!({ "port": 80 }));
-        }
-    }
-
     /// Sends a GET request from the address with the number `host`.
     fn send(&self, host: u8, path: &str) -> TcpStream {
         let socket = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a descriptor");
         socket.set_recv_buffer_size(16 * 1024).expect("a size");
         socket.bind(&SocketAddr::from((self.loopback.ip(host), 0)).into()).expect("a free port");
-        socket.connect(&self.http.into()).expect("it listens");
+        socket.connect(&self.loopback.http(1).into()).expect("it listens");
         let mut stream = TcpStream::from(socket);
         stream.set_read_timeout(Some(DEADLINE)).expect("a time");
         let request = format!("GET {path} HTTP/1.0\r\nHost: localhost\r\n\r\n");
@@ -66,29 +50,6 @@ impl Target {
     fn get(&self, host: u8, path: &str) -> String {
         read(self.send(host, path))
     }
-
-    /// Returns a path that waits for a change of the service `web`.
-    fn blocking_query(&self) -> String {
-        let response = self.get(2, "/v1/health/service/web");
-        let index = response.lines().find_map(|line| line.strip_prefix("x-consul-index: "));
-        format!("/v1/health/service/web?index={}&wait=5m", index.expect("an index"))
-    }
-
-    /// Returns the sum of all series of a metric.
-    fn metric(&self, name: &str) -> u64 {
-        let mut sum = 0;
-        for line in Api::of(self.agent.dir()).get("/metrics").body.lines() {
-            if line.starts_with(name) {
-                let (_, value) = line.rsplit_once(' ').expect("a value");
-                sum += value.parse::<u64>().expect("a counter");
-            }
-        }
-        sum
-    }
-
-    fn evictions(&self) -> u64 {
-        self.metric("chisme_client_connections_evicted_total")
-    }
 }
 
 #[track_caller]
@@ -98,18 +59,10 @@ fn read(mut stream: TcpStream) -> String {
     response
 }
 
-/// Returns the body of a successful response.
-#[track_caller]
-fn body(response: &str) -> Value {
-    assert!(response.starts_with("HTTP/1.0 200"), "{response:?}");
-    let (_, body) = response.split_once("\r\n\r\n").expect("a body");
-    serde_json::from_str(body).expect("complete JSON")
-}
-
 #[test]
 fn duration_that_overflows_is_a_bad_request() {
     const OVERFLOW: &str = "18446744073709551615s1000ms";
-    let mut target = Target::start();
+    let mut target = Target::start(Loopback::new());
     let response = target.get(2, &format!("/v1/catalog/services?wait={OVERFLOW}"));
     assert!(response.starts_with("HTTP/1.0 400"), "{response}");
     let check = "tcp://127.0.0.1:9";
@@ -128,110 +81,8 @@ fn duration_that_overflows_is_a_bad_request() {
 }
 
 #[test]
-fn thousand_blocking_queries_wait() {
-    if !needs::open_files(4096) {
-        return;
-    }
-    turn::take();
-    let target = Target::start();
-    let path = target.blocking_query();
-    let started = Instant::now();
-    let waiting: Vec<TcpStream> = (0..1000).map(|_| target.send(2, &path)).collect();
-    // Requests of one address take their turns in order, so the others wait by now.
-    body(&target.get(2, "/v1/members"));
-    target.put("/v1/services/web", &json!({ "port": 80 }));
-    for stream in waiting {
-        let mut rows = body(&read(stream));
-        if rows == json!([]) {
-            // A query ends after 20 s, which a slow machine may need to get here.
-            assert!(started.elapsed() >= secs(20), "the query has not waited");
-            rows = body(&target.get(2, &path));
-        }
-        assert_eq!(rows[0]["Service"]["Port"], 80);
-    }
-    assert_eq!(target.evictions(), 0);
-}
-
-#[test]
-fn flood_of_connections_evicts_only_its_own() {
-    if !needs::open_files(4096) {
-        return;
-    }
-    turn::take();
-    let target = Target::start();
-    let innocent = target.send(3, "/v1/events");
-    let flood: Vec<TcpStream> = (0..FLOOD).map(|_| target.send(2, "/v1/events")).collect();
-    until("the limit is reached", || target.evictions() > 0);
-    let silent: Vec<_> = (0..200).map(|_| TcpStream::connect(target.http)).collect();
-    // Also a probe from the address of the flood gets in.
-    for host in [2, 4] {
-        body(&target.get(host, "/v1/health"));
-        body(&target.get(host, "/v1/members"));
-    }
-    drop((flood, silent));
-    target.put("/v1/tags", &json!({ "zone": "eu-1" }));
-    let mut lines = BufReader::new(innocent).lines().map(|line| line.expect("it is open"));
-    assert!(lines.any(|line| line == "event: updated"), "the other address was evicted");
-}
-
-#[test]
-fn lists_that_nobody_reads_hold_up_no_other_client() {
-    turn::take();
-    let target = Target::start();
-    target.publish_long_lists();
-    // The agent closes an unread list after 5 s. An attempt that takes so long proves nothing, and is repeated.
-    until("others are served while all unread lists are open", || {
-        let mut unread: Vec<TcpStream> =
-            (0..60).map(|_| target.send(2, "/v1/prometheus")).collect();
-        for stream in &mut unread {
-            stream.peek(&mut [0]).expect("each list has begun");
-        }
-        for host in [2, 3] {
-            let rows = body(&target.get(host, "/v1/prometheus/s1"));
-            assert_eq!(rows.as_array().map(Vec::len), Some(1));
-        }
-        read(unread.swap_remove(0)).ends_with("}]")
-    });
-}
-
-#[test]
-fn readers_run_on_no_thread_of_checks_or_leases() {
-    turn::take();
-    let target = Target::start();
-    target.publish_long_lists();
-    let before = cpu_of_main_thread(&target.agent);
-    let total_before = cpu_of_process(&target.agent);
-    // The main thread would take most of this time if it served the readers.
-    until("the readers have used half a second", || {
-        body(&target.get(2, "/v1/prometheus"));
-        for _ in 0..50 {
-            assert!(ask_by_tcp(target.dns, &srv_query("s1")).len() > 100);
-        }
-        cpu_of_process(&target.agent) - total_before >= 50
-    });
-    let used = cpu_of_main_thread(&target.agent) - before;
-    assert!(used <= 2, "the main thread has used {used} ticks");
-}
-
-fn cpu_of_process(agent: &Agent) -> u64 {
-    cpu_ticks(&format!("/proc/{}/stat", agent.pid().as_raw_nonzero()))
-}
-
-fn cpu_of_main_thread(agent: &Agent) -> u64 {
-    cpu_ticks(&format!("/proc/{0}/task/{0}/stat", agent.pid().as_raw_nonzero()))
-}
-
-/// Returns the user and system time in a `stat` file, in hundredths of a second.
-fn cpu_ticks(path: &str) -> u64 {
-    let stat = std::fs::read_to_string(path).expect("the process is there");
-    let (_, fields) = stat.rsplit_once(") ").expect("a name in parentheses");
-    let times = fields.split(' ').skip(11).take(2);
-    times.map(|ticks| ticks.parse::<u64>().expect("a number")).sum()
-}
-
-#[test]
 fn check_that_a_frozen_agent_reads_late_does_not_fail() {
-    let target = Target::start();
+    let target = Target::start(Loopback::new());
     let service = TcpListener::bind((target.loopback.ip(1), 0)).expect("a free port");
     let url = format!("http://{}/", service.local_addr().expect("bound"));
     let check = json!({ "target": url, "interval": "6s", "timeout": "3s" });
@@ -254,7 +105,7 @@ fn check_that_a_frozen_agent_reads_late_does_not_fail() {
 
 #[test]
 fn lease_outlasts_a_frozen_agent() {
-    let target = Target::start();
+    let target = Target::start(Loopback::new());
     let offer = json!({ "port": 80, "ttl": "5s" });
     target.put("/v1/services/web", &offer);
     // A later request, so that the agent has begun to count before it is frozen.
@@ -270,70 +121,233 @@ fn lease_outlasts_a_frozen_agent() {
     assert!(!target.agent.log().contains("has expired"), "{}", target.agent.log());
 }
 
-fn srv_query(service: &str) -> Vec<u8> {
-    let mut query = vec![0, 7, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0];
-    for label in [service, "service", "chisme", "internal"] {
-        query.push(u8::try_from(label.len()).expect("short"));
-        query.extend_from_slice(label.as_bytes());
-    }
-    query.extend_from_slice(&[0, 0, 33, 0, 1]);
-    query
-}
+/// These tests need several loopback addresses, `/proc`, or a longer accept queue than the 128 connections of macOS.
+#[cfg(target_os = "linux")]
+mod linux {
+    use std::io::{BufRead, BufReader, Read, Write};
+    use std::net::{IpAddr, SocketAddr, TcpStream, UdpSocket};
+    use std::time::Instant;
 
-fn ask_by_tcp(server: SocketAddr, query: &[u8]) -> Vec<u8> {
-    let mut stream = TcpStream::connect(server).expect("it listens");
-    let mut length = u16::try_from(query.len()).expect("short").to_be_bytes();
-    stream.write_all(&[&length, query].concat()).expect("sent");
-    stream.read_exact(&mut length).expect("a response");
-    let mut response = vec![0; u16::from_be_bytes(length).into()];
-    stream.read_exact(&mut response).expect("a response");
-    response
-}
+    use serde_json::{Value, json};
 
-fn udp_client(from: IpAddr, server: SocketAddr) -> UdpSocket {
-    let client = UdpSocket::bind((from, 0)).expect("a free port");
-    client.connect(server).expect("an address");
-    client.set_read_timeout(Some(DEADLINE)).expect("a time");
-    client
-}
+    use super::{Target, read};
+    use crate::harness::http::Api;
+    use crate::harness::wait::DEADLINE;
+    use crate::harness::{Agent, Loopback, needs, secs, turn, until};
 
-fn ask_by_udp(client: &UdpSocket, query: &[u8]) -> Vec<u8> {
-    client.send(query).expect("sent");
-    let mut response = [0; 1500];
-    let length = client.recv(&mut response).expect("a response");
-    response[..length].to_vec()
-}
+    /// More connections than a listener keeps.
+    const FLOOD: usize = 1400;
 
-fn is_truncated(response: &[u8]) -> bool {
-    response[2] & 0b10 != 0
-}
-
-#[test]
-fn forged_dns_queries_are_not_amplified_beyond_the_rate_limit() {
-    const BYTES_PER_SECOND: u64 = 64 * 1024;
-    let target = Target::start();
-    // The response repeats the name, so a long one reaches the limit with few queries.
-    let service = "w".repeat(60);
-    target.put(&format!("/v1/services/{service}"), &json!({ "port": 80 }));
-    let query = srv_query(&service);
-    let victim = udp_client(target.loopback.ip(2).into(), target.dns);
-    let started = Instant::now();
-    let mut amplified = 0;
-    let mut truncated = 0;
-    while truncated < 1000 {
-        let response = ask_by_udp(&victim, &query);
-        if is_truncated(&response) {
-            assert!(response.len() <= query.len());
-            truncated += 1;
-        } else {
-            amplified += response.len() as u64;
+    impl Target {
+        /// Makes lists of all services larger than the kernel's send buffer. Each row repeats the tags, and JSON doubles a quote.
+        fn publish_long_lists(&self) {
+            let quotes = "\"".repeat(4000);
+            self.put("/v1/tags", &json!({ "a": quotes, "b": quotes, "c": quotes }));
+            for number in 0..200 {
+                self.put(&format!("/v1/services/s{number}"), &json!({ "port": 80 }));
+            }
         }
-        let windows = started.elapsed().as_secs() + 2;
-        assert!(amplified <= windows * (BYTES_PER_SECOND + 512), "{amplified} bytes");
-        assert!(started.elapsed() < DEADLINE, "the limit is not reached");
+
+        /// Returns a path that waits for a change of the service `web`.
+        fn blocking_query(&self) -> String {
+            let response = self.get(2, "/v1/health/service/web");
+            let index = response.lines().find_map(|line| line.strip_prefix("x-consul-index: "));
+            format!("/v1/health/service/web?index={}&wait=5m", index.expect("an index"))
+        }
+
+        /// Returns the sum of all series of a metric.
+        fn metric(&self, name: &str) -> u64 {
+            let mut sum = 0;
+            for line in Api::of(self.agent.dir()).get("/metrics").body.lines() {
+                if line.starts_with(name) {
+                    let (_, value) = line.rsplit_once(' ').expect("a value");
+                    sum += value.parse::<u64>().expect("a counter");
+                }
+            }
+            sum
+        }
+
+        fn evictions(&self) -> u64 {
+            self.metric("chisme_client_connections_evicted_total")
+        }
     }
-    assert_eq!(target.metric("chisme_dns_rate_limited_total"), 1000);
-    let other = udp_client(target.loopback.ip(3).into(), target.dns);
-    assert!(!is_truncated(&ask_by_udp(&other, &query)), "other addresses are not limited");
-    assert_eq!(ask_by_tcp(target.dns, &query)[7], 1, "TCP has the record");
+
+    /// Returns the body of a successful response.
+    #[track_caller]
+    fn body(response: &str) -> Value {
+        assert!(response.starts_with("HTTP/1.0 200"), "{response:?}");
+        let (_, body) = response.split_once("\r\n\r\n").expect("a body");
+        serde_json::from_str(body).expect("complete JSON")
+    }
+
+    #[test]
+    fn thousand_blocking_queries_wait() {
+        if !needs::open_files(4096) {
+            return;
+        }
+        turn::take();
+        let target = Target::start(Loopback::with_own_addresses());
+        let path = target.blocking_query();
+        let started = Instant::now();
+        let waiting: Vec<TcpStream> = (0..1000).map(|_| target.send(2, &path)).collect();
+        // Requests of one address take their turns in order, so the others wait by now.
+        body(&target.get(2, "/v1/members"));
+        target.put("/v1/services/web", &json!({ "port": 80 }));
+        for stream in waiting {
+            let mut rows = body(&read(stream));
+            if rows == json!([]) {
+                // A query ends after 20 s, which a slow machine may need to get here.
+                assert!(started.elapsed() >= secs(20), "the query has not waited");
+                rows = body(&target.get(2, &path));
+            }
+            assert_eq!(rows[0]["Service"]["Port"], 80);
+        }
+        assert_eq!(target.evictions(), 0);
+    }
+
+    #[test]
+    fn flood_of_connections_evicts_only_its_own() {
+        if !needs::open_files(4096) {
+            return;
+        }
+        turn::take();
+        let target = Target::start(Loopback::with_own_addresses());
+        let innocent = target.send(3, "/v1/events");
+        let flood: Vec<TcpStream> = (0..FLOOD).map(|_| target.send(2, "/v1/events")).collect();
+        until("the limit is reached", || target.evictions() > 0);
+        let silent: Vec<_> =
+            (0..200).map(|_| TcpStream::connect(target.loopback.http(1))).collect();
+        // Also a probe from the address of the flood gets in.
+        for host in [2, 4] {
+            body(&target.get(host, "/v1/health"));
+            body(&target.get(host, "/v1/members"));
+        }
+        drop((flood, silent));
+        target.put("/v1/tags", &json!({ "zone": "eu-1" }));
+        let mut lines = BufReader::new(innocent).lines().map(|line| line.expect("it is open"));
+        assert!(lines.any(|line| line == "event: updated"), "the other address was evicted");
+    }
+
+    #[test]
+    fn lists_that_nobody_reads_hold_up_no_other_client() {
+        turn::take();
+        let target = Target::start(Loopback::with_own_addresses());
+        target.publish_long_lists();
+        // The agent closes an unread list after 5 s. An attempt that takes so long proves nothing, and is repeated.
+        until("others are served while all unread lists are open", || {
+            let mut unread: Vec<TcpStream> =
+                (0..60).map(|_| target.send(2, "/v1/prometheus")).collect();
+            for stream in &mut unread {
+                stream.peek(&mut [0]).expect("each list has begun");
+            }
+            for host in [2, 3] {
+                let rows = body(&target.get(host, "/v1/prometheus/s1"));
+                assert_eq!(rows.as_array().map(Vec::len), Some(1));
+            }
+            read(unread.swap_remove(0)).ends_with("}]")
+        });
+    }
+
+    #[test]
+    fn readers_run_on_no_thread_of_checks_or_leases() {
+        turn::take();
+        let target = Target::start(Loopback::with_own_addresses());
+        target.publish_long_lists();
+        let before = cpu_of_main_thread(&target.agent);
+        let total_before = cpu_of_process(&target.agent);
+        // The main thread would take most of this time if it served the readers.
+        until("the readers have used half a second", || {
+            body(&target.get(2, "/v1/prometheus"));
+            for _ in 0..50 {
+                assert!(ask_by_tcp(target.loopback.dns(1), &srv_query("s1")).len() > 100);
+            }
+            cpu_of_process(&target.agent) - total_before >= 50
+        });
+        let used = cpu_of_main_thread(&target.agent) - before;
+        assert!(used <= 2, "the main thread has used {used} ticks");
+    }
+
+    fn cpu_of_process(agent: &Agent) -> u64 {
+        cpu_ticks(&format!("/proc/{}/stat", agent.pid().as_raw_nonzero()))
+    }
+
+    fn cpu_of_main_thread(agent: &Agent) -> u64 {
+        cpu_ticks(&format!("/proc/{0}/task/{0}/stat", agent.pid().as_raw_nonzero()))
+    }
+
+    /// Returns the user and system time in a `stat` file, in hundredths of a second.
+    fn cpu_ticks(path: &str) -> u64 {
+        let stat = std::fs::read_to_string(path).expect("the process is there");
+        let (_, fields) = stat.rsplit_once(") ").expect("a name in parentheses");
+        let times = fields.split(' ').skip(11).take(2);
+        times.map(|ticks| ticks.parse::<u64>().expect("a number")).sum()
+    }
+
+    fn srv_query(service: &str) -> Vec<u8> {
+        let mut query = vec![0, 7, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0];
+        for label in [service, "service", "chisme", "internal"] {
+            query.push(u8::try_from(label.len()).expect("short"));
+            query.extend_from_slice(label.as_bytes());
+        }
+        query.extend_from_slice(&[0, 0, 33, 0, 1]);
+        query
+    }
+
+    fn ask_by_tcp(server: SocketAddr, query: &[u8]) -> Vec<u8> {
+        let mut stream = TcpStream::connect(server).expect("it listens");
+        let mut length = u16::try_from(query.len()).expect("short").to_be_bytes();
+        stream.write_all(&[&length, query].concat()).expect("sent");
+        stream.read_exact(&mut length).expect("a response");
+        let mut response = vec![0; u16::from_be_bytes(length).into()];
+        stream.read_exact(&mut response).expect("a response");
+        response
+    }
+
+    fn udp_client(from: IpAddr, server: SocketAddr) -> UdpSocket {
+        let client = UdpSocket::bind((from, 0)).expect("a free port");
+        client.connect(server).expect("an address");
+        client.set_read_timeout(Some(DEADLINE)).expect("a time");
+        client
+    }
+
+    fn ask_by_udp(client: &UdpSocket, query: &[u8]) -> Vec<u8> {
+        client.send(query).expect("sent");
+        let mut response = [0; 1500];
+        let length = client.recv(&mut response).expect("a response");
+        response[..length].to_vec()
+    }
+
+    fn is_truncated(response: &[u8]) -> bool {
+        response[2] & 0b10 != 0
+    }
+
+    #[test]
+    fn forged_dns_queries_are_not_amplified_beyond_the_rate_limit() {
+        const BYTES_PER_SECOND: u64 = 64 * 1024;
+        let target = Target::start(Loopback::with_own_addresses());
+        // The response repeats the name, so a long one reaches the limit with few queries.
+        let service = "w".repeat(60);
+        target.put(&format!("/v1/services/{service}"), &json!({ "port": 80 }));
+        let query = srv_query(&service);
+        let victim = udp_client(target.loopback.ip(2).into(), target.loopback.dns(1));
+        let started = Instant::now();
+        let mut amplified = 0;
+        let mut truncated = 0;
+        while truncated < 1000 {
+            let response = ask_by_udp(&victim, &query);
+            if is_truncated(&response) {
+                assert!(response.len() <= query.len());
+                truncated += 1;
+            } else {
+                amplified += response.len() as u64;
+            }
+            let windows = started.elapsed().as_secs() + 2;
+            assert!(amplified <= windows * (BYTES_PER_SECOND + 512), "{amplified} bytes");
+            assert!(started.elapsed() < DEADLINE, "the limit is not reached");
+        }
+        assert_eq!(target.metric("chisme_dns_rate_limited_total"), 1000);
+        let other = udp_client(target.loopback.ip(3).into(), target.loopback.dns(1));
+        assert!(!is_truncated(&ask_by_udp(&other, &query)), "other addresses are not limited");
+        assert_eq!(ask_by_tcp(target.loopback.dns(1), &query)[7], 1, "TCP has the record");
+    }
 }

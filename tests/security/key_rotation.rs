@@ -1,7 +1,6 @@
 //! Changes of the cookie: node by node with files, and on all nodes with one command.
 
 use std::fs;
-use std::net::UdpSocket;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -110,7 +109,11 @@ struct RotatingAgents {
 
 impl RotatingAgents {
     fn start() -> Self {
-        let (loopback, dir) = (Loopback::new(), TempDir::new().expect("a directory"));
+        Self::on(Loopback::new())
+    }
+
+    fn on(loopback: Loopback) -> Self {
+        let dir = TempDir::new().expect("a directory");
         let mut rotating = Self { loopback, dir, agents: Vec::new() };
         for host in 1..=3 {
             write(&rotating.file(host), &"0d".repeat(32));
@@ -204,36 +207,6 @@ fn default_cookie_file_gets_the_new_cookie() {
     write(&file, &old);
     start(2).run(&["keys", "rotate"]).expect_success();
     assert_ne!(fs::read_to_string(&file).expect("it is there"), old);
-}
-
-#[test]
-fn old_cookie_stays_if_a_member_is_lost() {
-    let rotating = RotatingAgents::start();
-    let [first, _, lost] = rotating.agents.as_slice() else { panic!("three agents") };
-    // Without this socket, the kernel would tell the others that the host of the frozen agent lives.
-    let _silent = UdpSocket::bind((rotating.loopback.ip(3), 4746)).expect("nobody else has it");
-    lost.freeze();
-    // Unless the machine is very slow, the others call it down while the command runs.
-    let stopped = first.run(&["keys", "rotate", "--timeout", "12s"]);
-    assert!(stopped.status == Some(1) && stopped.stdout.is_empty(), "{stopped}");
-    assert!(stopped.stderr.contains("2 of 3 members accept the new key; missing: n3"), "{stopped}");
-    first.expect("down", &lost.name);
-    let stopped = first.run(&["keys", "rotate", "--timeout", "1s"]);
-    assert!(stopped.stderr.contains("missing: n3"), "it was down from the start: {stopped}");
-    let saved = || fs::read_to_string(rotating.file(1)).expect("it is there");
-    assert_eq!(saved(), "0d".repeat(32));
-
-    lost.thaw();
-    until("it is back", || rotating.agents.iter().all(|agent| agent.view().len() == 2));
-    let printed = first.run(&["keys", "rotate"]).expect_success();
-    assert!(printed.contains("all 3 members reject all other keys"), "{printed}");
-
-    let before = saved();
-    lost.freeze();
-    let done = first.run(&["keys", "rotate", "--timeout", "1s", "--without-missing"]);
-    assert!(done.succeeded() && done.stderr.contains("going on without them"), "{done}");
-    assert_ne!(saved(), before);
-    lost.thaw();
 }
 
 #[test]
@@ -442,4 +415,47 @@ fn cookie_reaches_neither_health_checks_nor_errors() {
 fn longest_timeout_is_no_fault() {
     let agent = Spec::named("n1").no_seeds().bind("127.0.0.1:0").start_ready();
     agent.run(&["wait", "--members", "1", "--timeout", "9999999999y"]).expect_success();
+}
+
+/// This test silences the host of one agent, which needs an address of its own.
+#[cfg(target_os = "linux")]
+mod linux {
+    use std::fs;
+    use std::net::UdpSocket;
+
+    use super::RotatingAgents;
+    use crate::harness::{Loopback, until};
+
+    #[test]
+    fn old_cookie_stays_if_a_member_is_lost() {
+        let rotating = RotatingAgents::on(Loopback::with_own_addresses());
+        let [first, _, lost] = rotating.agents.as_slice() else { panic!("three agents") };
+        // Without this socket, the kernel would tell the others that the host of the frozen agent lives.
+        let _silent = UdpSocket::bind((rotating.loopback.ip(3), 4746)).expect("nobody else has it");
+        lost.freeze();
+        // Unless the machine is very slow, the others call it down while the command runs.
+        let stopped = first.run(&["keys", "rotate", "--timeout", "12s"]);
+        assert!(stopped.status == Some(1) && stopped.stdout.is_empty(), "{stopped}");
+        assert!(
+            stopped.stderr.contains("2 of 3 members accept the new key; missing: n3"),
+            "{stopped}"
+        );
+        first.expect("down", &lost.name);
+        let stopped = first.run(&["keys", "rotate", "--timeout", "1s"]);
+        assert!(stopped.stderr.contains("missing: n3"), "it was down from the start: {stopped}");
+        let saved = || fs::read_to_string(rotating.file(1)).expect("it is there");
+        assert_eq!(saved(), "0d".repeat(32));
+
+        lost.thaw();
+        until("it is back", || rotating.agents.iter().all(|agent| agent.view().len() == 2));
+        let printed = first.run(&["keys", "rotate"]).expect_success();
+        assert!(printed.contains("all 3 members reject all other keys"), "{printed}");
+
+        let before = saved();
+        lost.freeze();
+        let done = first.run(&["keys", "rotate", "--timeout", "1s", "--without-missing"]);
+        assert!(done.succeeded() && done.stderr.contains("going on without them"), "{done}");
+        assert_ne!(saved(), before);
+        lost.thaw();
+    }
 }

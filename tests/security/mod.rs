@@ -1,6 +1,5 @@
 //! Cookies, encryption, and attacks on real agents.
 
-mod allowed_networks;
 mod cookie_handling;
 mod encryption;
 mod fixtures;
@@ -8,3 +7,10 @@ mod garbage_datagrams;
 mod hostile_clients;
 mod key_rotation;
 mod replay_protection;
+
+/// These tests need several loopback addresses.
+#[cfg(target_os = "linux")]
+#[path = "."]
+mod linux {
+    mod allowed_networks;
+}

@@ -175,24 +175,29 @@ fn resolve(addresses: &[HostAddress], default_port: u16) -> Result<Vec<SocketAdd
 mod tests {
     use super::*;
 
+    /// The name of the loopback interface.
+    const LO: &str = if cfg!(target_os = "linux") { "lo" } else { "lo0" };
+
     #[test]
     fn loopback_is_found_by_name_network_and_address() {
         let loopback: SocketAddr = ([127, 0, 0, 1], 4747).into();
-        for text in ["127.0.0.1:4747", "127.0.0.0/8", "127.0.0.0/8:4747", "lo", "lo:4747"] {
+        for text in ["127.0.0.1:4747", "127.0.0.0/8", "127.0.0.0/8:4747", LO, &format!("{LO}:4747")]
+        {
             assert_eq!(find(text, 4747).first(), Some(&loopback), "{text}");
         }
         for text in ["127.0.0.1", "127.0.0.9", "::1", "[::1]", "0.0.0.0"] {
             let ip: IpAddr = text.trim_matches(['[', ']']).parse().expect("an address");
             assert_eq!(find(text, 4747), [SocketAddr::new(ip, 4747)]);
         }
-        assert_eq!(find("lo:9", 4747)[0].port(), 9);
+        assert_eq!(find(&format!("{LO}:9"), 4747)[0].port(), 9);
         for text in ["nowhere", "localhost", "198.51.100.0/24", "198.51.100.7", "fd00::7:4747", ""]
         {
             assert_eq!(find(text, 4747), [], "{text}");
         }
-        assert!(list().contains("lo (127.0.0.1)"), "{}", list());
+        assert!(list().contains(&format!("{LO} (127.0.0.1)")), "{}", list());
         let error = "198.51.100.7".parse::<HostAddress>().expect_err("of another host");
-        assert!(error.starts_with("this host has no address 198.51.100.7; it has lo ("), "{error}");
+        let expected = format!("this host has no address 198.51.100.7; it has {LO} (");
+        assert!(error.starts_with(&expected), "{error}");
     }
 
     #[test]

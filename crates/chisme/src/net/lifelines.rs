@@ -241,12 +241,18 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn connections_of_one_address_are_limited() {
-        expect_only_last_refused(vec![9; 17]).await;
+        expect_only_last_refused(vec![1; 17]).await;
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn connections_of_many_addresses_are_limited() {
-        expect_only_last_refused((10..).take(65).collect()).await;
+    /// This test needs several loopback addresses.
+    #[cfg(target_os = "linux")]
+    mod linux {
+        use super::expect_only_last_refused;
+
+        #[tokio::test(start_paused = true)]
+        async fn connections_of_many_addresses_are_limited() {
+            expect_only_last_refused((10..).take(65).collect()).await;
+        }
     }
 
     #[tokio::test(start_paused = true)]

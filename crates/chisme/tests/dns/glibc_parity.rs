@@ -104,7 +104,7 @@ fn seeds_are_found_whenever_getent_finds_them() {
         .arg(program)
         .args([
             "--exact",
-            "glibc_parity::seeds_are_found_whenever_getent_finds_them",
+            "linux::glibc_parity::seeds_are_found_whenever_getent_finds_them",
             "--nocapture",
         ])
         .env(INSIDE, std::process::id().to_string())

@@ -254,18 +254,6 @@ async fn node_name_covers_default_port_range() {
     assert_eq!(one[0].addr.to_string(), "10.0.0.1:80");
 }
 
-#[tokio::test]
-async fn own_host_name_falls_back_to_loopback() {
-    let server = NameServer::start().await;
-    let resolver = asking(server.addr());
-    let uname = rustix::system::uname();
-    let host = uname.nodename().to_str().expect("text");
-    let found = resolver.contacts(&format!("n1@{host}").parse().expect("a seed")).await;
-    assert!(found.expect("found").len() >= 16);
-    let missing = resolver.contacts(&"n1@missing.test".parse().expect("a seed")).await;
-    assert_eq!(missing, Err(SeedError::NoSuchName));
-}
-
 /// The server has no TCP port, and sets the truncation bit in each answer.
 #[tokio::test]
 async fn truncated_answer_is_used_if_tcp_fails() {
@@ -285,4 +273,25 @@ async fn truncated_answer_is_used_if_tcp_fails() {
         }
     });
     assert_eq!(look_up(&resolver, "pods.test").await.expect("found"), ["10.0.0.1:4747"]);
+}
+
+/// This test needs `uname`.
+#[cfg(unix)]
+mod unix {
+    use chisme::seed::SeedError;
+
+    use super::asking;
+    use crate::name_server::NameServer;
+
+    #[tokio::test]
+    async fn own_host_name_falls_back_to_loopback() {
+        let server = NameServer::start().await;
+        let resolver = asking(server.addr());
+        let uname = rustix::system::uname();
+        let host = uname.nodename().to_str().expect("text");
+        let found = resolver.contacts(&format!("n1@{host}").parse().expect("a seed")).await;
+        assert!(found.expect("found").len() >= 16);
+        let missing = resolver.contacts(&"n1@missing.test".parse().expect("a seed")).await;
+        assert_eq!(missing, Err(SeedError::NoSuchName));
+    }
 }

@@ -1,11 +1,10 @@
 //! Processes that end or freeze while their hosts still run, and strangers that open connections.
 
-use std::io::{self, ErrorKind, Read, Write};
-use std::net::{SocketAddr, TcpStream, UdpSocket};
+use std::io::{ErrorKind, Read, Write};
+use std::net::{TcpStream, UdpSocket};
 use std::time::{Duration, Instant};
 
 use chisme::{Cluster, Detector, Member, MemberState};
-use socket2::{Domain, Socket, Type};
 
 use super::{NEVER, SOON, join, node};
 
@@ -82,26 +81,6 @@ async fn pair(on: &str, busy_timeout: Duration) -> (Cluster, Cluster) {
     let b = started("b@h", on).await;
     join(&b, &a).await;
     (a, b)
-}
-
-/// The kernel of its host answers.
-async fn busy_member_has_more_time(on: &str) {
-    let (a, b) = pair(on, Duration::from_secs(4)).await;
-    // A slow machine can only make this take longer.
-    let silent = Instant::now();
-    b.block(a.local_addrs().to_vec()).await.expect("it runs");
-    assert_eq!(gone(&a, "b@h").await, MemberState::Down);
-    assert!(silent.elapsed() > Duration::from_secs(3), "{:?}", silent.elapsed());
-}
-
-#[tokio::test]
-async fn busy_member_has_more_time_over_ipv4() {
-    busy_member_has_more_time("127.0.0.1:0").await;
-}
-
-#[tokio::test]
-async fn busy_member_has_more_time_over_ipv6() {
-    busy_member_has_more_time("[::1]:0").await;
 }
 
 #[tokio::test]
@@ -186,28 +165,62 @@ async fn strangers_are_disconnected() {
     }
 }
 
-/// Connects from the address 127.0.0.`host`, so that the many ports are not missing for the nodes of other tests.
-fn connect_from(host: u8, to: SocketAddr) -> io::Result<TcpStream> {
-    let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
-    socket.bind(&SocketAddr::from(([127, 0, 0, host], 0)).into())?;
-    socket.connect(&to.into())?;
-    Ok(socket.into())
-}
+/// These tests need the ICMP probe of a host, or several loopback addresses.
+#[cfg(target_os = "linux")]
+mod linux {
+    use std::io;
+    use std::net::{SocketAddr, TcpStream};
+    use std::time::{Duration, Instant};
 
-/// A stranger who opens 10,000 connections, and holds many of them, takes no place from members elsewhere, and
-/// changes nothing. The unit tests of `lifeline` check the exact limits.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn many_connections_change_nothing() {
-    let (a, b) = (started("a@h", "127.0.0.1:0").await, started("b@h", "127.0.0.1:0").await);
-    join(&b, &a).await;
-    lifelines_opened(&b, 1).await;
-    let addr = a.local_addrs()[0];
-    let open = || (0..1_000).filter_map(|_| connect_from(9, addr).ok()).collect::<Vec<_>>();
-    let _held = tokio::task::block_in_place(|| {
-        (1..10).for_each(|_| drop(open()));
-        open()
-    });
-    a.ping("b@h").await.expect("it answers");
-    assert_eq!((a.snapshot().live(), b.snapshot().live()), (2, 2));
-    assert_eq!(counter(&b, "lifelines_ended").await, 0);
+    use chisme::MemberState;
+    use socket2::{Domain, Socket, Type};
+
+    use super::{counter, gone, lifelines_opened, pair, started};
+    use crate::join;
+
+    /// The kernel of its host answers.
+    async fn busy_member_has_more_time(on: &str) {
+        let (a, b) = pair(on, Duration::from_secs(4)).await;
+        // A slow machine can only make this take longer.
+        let silent = Instant::now();
+        b.block(a.local_addrs().to_vec()).await.expect("it runs");
+        assert_eq!(gone(&a, "b@h").await, MemberState::Down);
+        assert!(silent.elapsed() > Duration::from_secs(3), "{:?}", silent.elapsed());
+    }
+
+    #[tokio::test]
+    async fn busy_member_has_more_time_over_ipv4() {
+        busy_member_has_more_time("127.0.0.1:0").await;
+    }
+
+    #[tokio::test]
+    async fn busy_member_has_more_time_over_ipv6() {
+        busy_member_has_more_time("[::1]:0").await;
+    }
+
+    /// Connects from the address 127.0.0.`host`, so that the many ports are not missing for the nodes of other tests.
+    fn connect_from(host: u8, to: SocketAddr) -> io::Result<TcpStream> {
+        let socket = Socket::new(Domain::IPV4, Type::STREAM, None)?;
+        socket.bind(&SocketAddr::from(([127, 0, 0, host], 0)).into())?;
+        socket.connect(&to.into())?;
+        Ok(socket.into())
+    }
+
+    /// A stranger who opens 10,000 connections, and holds many of them, takes no place from members elsewhere, and
+    /// changes nothing. The unit tests of `lifeline` check the exact limits.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn many_connections_change_nothing() {
+        let (a, b) = (started("a@h", "127.0.0.1:0").await, started("b@h", "127.0.0.1:0").await);
+        join(&b, &a).await;
+        lifelines_opened(&b, 1).await;
+        let addr = a.local_addrs()[0];
+        let open = || (0..1_000).filter_map(|_| connect_from(9, addr).ok()).collect::<Vec<_>>();
+        let _held = tokio::task::block_in_place(|| {
+            (1..10).for_each(|_| drop(open()));
+            open()
+        });
+        a.ping("b@h").await.expect("it answers");
+        assert_eq!((a.snapshot().live(), b.snapshot().live()), (2, 2));
+        assert_eq!(counter(&b, "lifelines_ended").await, 0);
+    }
 }

@@ -107,7 +107,8 @@ mod tests {
     async fn command_that_is_given_up_is_killed_with_its_children() {
         let dir = tempfile::tempdir().expect("made");
         let path = dir.path().join("pipe");
-        rustix::fs::mkfifoat(rustix::fs::CWD, &path, rustix::fs::Mode::RWXU).expect("made");
+        let made = std::process::Command::new("mkfifo").arg(&path).status();
+        assert!(made.expect("mkfifo starts").success());
         // A child of the shell keeps the pipe open for as long as it lives.
         let check = Check::Command(format!("sleep 100 >{} | cat", path.display()));
         let mut pipe = tokio::select! {
