@@ -7,35 +7,34 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 
 use chisme_proto::KERNEL_PORT;
-use quinn_udp::UdpSocketState;
 use tokio::net::UdpSocket;
 
 use crate::net::udp::is_refused;
+use crate::system::os::IcmpErrors;
 
-/// Returns whether the host of a member answers within a second.
+/// Returns whether the host of a member answers within a second. Returns false on a system that does not report who has
+/// sent an ICMP message.
 pub(crate) async fn host_responds(from: IpAddr, member: SocketAddr) -> bool {
-    // Other systems do not tell who has sent an ICMP message.
-    cfg!(target_os = "linux") && probe(from, member).await.unwrap_or(false)
+    probe(from, member).await.unwrap_or(false)
 }
 
 async fn probe(from: IpAddr, mut member: SocketAddr) -> io::Result<bool> {
     member.set_port(KERNEL_PORT);
     let socket = UdpSocket::bind(SocketAddr::new(from, 0)).await?;
-    let state = UdpSocketState::new((&socket).into())?;
     // The answer may come before `send` returns.
-    state.enable_transport_errors((&socket).into())?;
+    let errors = IcmpErrors::enable(&socket)?;
     socket.connect(member).await?;
     socket.send(&[]).await?;
     if !is_refused(&socket).await {
         return Ok(false);
     }
-    let Some(refusal) = state.recv_transport_error((&socket).into())? else { return Ok(false) };
-    Ok(refusal.addr.is_some_and(|sender| sender.ip() == member.ip()))
+    Ok(errors.next_sender()? == Some(member.ip()))
 }
 
 /// `tests/networks/firewalls.rs` of the repository has a router that answers for a dead host.
-#[cfg(all(test, target_os = "linux"))]
-mod tests {
+#[cfg(test)]
+#[cfg(target_os = "linux")]
+mod linux {
     use std::net::{Ipv4Addr, Ipv6Addr};
 
     use super::*;

@@ -8,6 +8,7 @@ use if_addrs::{IfAddr, Interface};
 
 use super::address_watch::AddressWatch;
 use super::transport::wanted_endpoints;
+use crate::system::os::temporary_addresses;
 
 /// Guessed endpoints. They change when the host joins another network, or gets another address there.
 #[derive(Debug)]
@@ -234,26 +235,6 @@ fn stable_address(ip: IpAddr, all: &[IpAddr]) -> Option<IpAddr> {
         }
     }
     None
-}
-
-/// Returns the IPv6 addresses that the kernel of this host changes from time to time, or may not use.
-fn temporary_addresses() -> Vec<IpAddr> {
-    /// Temporary, deprecated, tentative or duplicate, as in `linux/if_addr.h`.
-    const UNSTABLE_FLAGS: u8 = 0x01 | 0x20 | 0x40 | 0x08;
-    let mut found = Vec::new();
-    // Not /proc/net, which systemd hides with ProcSubset=pid.
-    let list = std::fs::read_to_string("/proc/self/net/if_inet6").unwrap_or_default();
-    for line in list.lines() {
-        // The address, the index of its interface, the prefix, the scope and the flags, all in hexadecimal digits.
-        let fields: Vec<&str> = line.split_whitespace().collect();
-        let [ip, _, _, _, flags, _] = fields[..] else { continue };
-        let Ok(ip) = u128::from_str_radix(ip, 16) else { continue };
-        let Ok(flags) = u8::from_str_radix(flags, 16) else { continue };
-        if flags & UNSTABLE_FLAGS != 0 {
-            found.push(IpAddr::V6(Ipv6Addr::from_bits(ip)));
-        }
-    }
-    found
 }
 
 /// Returns the source address of datagrams from this host to `destination`.

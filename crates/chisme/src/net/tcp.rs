@@ -8,7 +8,7 @@ use socket2::{Domain, SockRef, Socket as RawSocket, TcpKeepalive, Type};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 use super::transport::{Connection, Listener};
-use crate::system::BoxFuture;
+use crate::system::{BoxFuture, os};
 
 /// How long a TCP connection is idle before the kernel asks whether the other end still is there. Firewalls forget
 /// idle connections after some minutes.
@@ -34,8 +34,7 @@ pub(super) fn listen(addr: SocketAddr, dual_stack: bool) -> io::Result<TcpListen
     if addr.is_ipv6() {
         raw.set_only_v6(!dual_stack)?;
     }
-    // Connections of an earlier process may still occupy the port.
-    raw.set_reuse_address(true)?;
+    os::allow_rebinding(&raw)?;
     raw.set_nonblocking(true)?;
     // Connections take over this setting.
     raw.set_tcp_keepalive(&TcpKeepalive::new().with_time(ACCEPTED_KEEPALIVE))?;

@@ -2,11 +2,10 @@
 
 use std::io::{self, IoSliceMut};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::os::fd::AsFd;
 use std::time::Duration;
 
 use quinn_udp::{RecvMeta, Transmit, UdpSocketState};
-use socket2::{Domain, Protocol, Socket as RawSocket, Type};
+use socket2::{Domain, Protocol, SockRef, Socket as RawSocket, Type};
 use tokio::io::Interest;
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::time::timeout;
@@ -14,6 +13,7 @@ use tokio::time::timeout;
 use super::reply_source::ReplySources;
 use super::tcp;
 use super::transport::Received;
+use crate::system::os;
 
 /// The socket buffers hold a burst of datagrams until the task runs. The kernel may grant less.
 ///
@@ -40,7 +40,9 @@ pub(crate) struct Sockets {
 #[derive(Debug)]
 struct Socket {
     udp: UdpSocket,
-    messages: UdpSocketState,
+    /// Reads and sets the local address of each datagram. None if the system refuses that, as Wine does for IPv4 sockets.
+    /// Then a host with several addresses may answer from another one than it was asked at.
+    messages: Option<UdpSocketState>,
     local: SocketAddr,
     /// Whether this IPv6 socket also sends and receives IPv4.
     dual_stack: bool,
@@ -142,29 +144,16 @@ impl Sockets {
 pub(crate) fn send_connected(bytes: &[u8], from: IpAddr, to: SocketAddr) -> io::Result<UdpSocket> {
     let socket = std::net::UdpSocket::bind(SocketAddr::new(from, 0))?;
     socket.set_nonblocking(true)?;
-    allow_fragments(&socket);
+    os::allow_fragments(&SockRef::from(&socket));
     socket.connect(to)?;
     socket.send(bytes)?;
     UdpSocket::from_std(socket)
 }
 
-/// Lets routers divide IPv4 datagrams that are too long for the next link. Otherwise they drop these, and firewalls often
-/// drop the ICMP message that says so. IPv6 needs no such setting: each link takes our longest datagram.
-fn allow_fragments(socket: &impl AsFd) {
-    #[cfg(target_os = "linux")]
-    {
-        use rustix::net::sockopt::{Ipv4PathMtuDiscovery, set_ip_mtu_discover};
-        // On usual networks, nothing depends on it.
-        _ = set_ip_mtu_discover(socket, Ipv4PathMtuDiscovery::DONT);
-    }
-    #[cfg(not(target_os = "linux"))]
-    let _ = socket;
-}
-
 /// Waits for a refusal of what was sent. Returns whether the host says that no process listens there.
 pub(crate) async fn is_refused(socket: &UdpSocket) -> bool {
     let answer = timeout(REFUSAL_TIMEOUT, socket.recv(&mut [0])).await;
-    matches!(answer, Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused)
+    matches!(answer, Ok(Err(error)) if error.kind() == os::PORT_UNREACHABLE)
 }
 
 /// Waits for an answer to what was sent.
@@ -192,9 +181,9 @@ impl Socket {
         raw.set_nonblocking(true)?;
         raw.bind(&addr.into())?;
         let udp = UdpSocket::from_std(raw.into())?;
-        let messages = UdpSocketState::new((&udp).into())?;
-        // The line before forbids them.
-        allow_fragments(&udp);
+        let messages = UdpSocketState::new((&udp).into()).ok();
+        // quinn-udp has just forbidden them.
+        os::allow_fragments(&SockRef::from(&udp));
         let local = udp.local_addr()?;
         Ok(Self { udp, messages, local, dual_stack })
     }
@@ -206,22 +195,19 @@ impl Socket {
             }
             to => to,
         };
-        let datagram = Transmit { destination, ecn: None, contents, segment_size: None, src_ip };
         // Call the kernel directly: tokio would first wait until the socket is writable.
-        self.messages.try_send((&self.udp).into(), &datagram).is_ok()
+        let Some(messages) = &self.messages else {
+            return SockRef::from(&self.udp).send_to(contents, &destination.into()).is_ok();
+        };
+        let datagram = Transmit { destination, ecn: None, contents, segment_size: None, src_ip };
+        messages.try_send((&self.udp).into(), &datagram).is_ok()
     }
 
     /// Also returns the address of this host to which the datagrams were sent, if it may have several.
     fn try_receive(&self, buffer: &mut [u8]) -> io::Result<(Received, Option<IpAddr>)> {
         for _ in 0..MAX_ERRORS {
-            let mut found = [RecvMeta::default()];
-            let received = self.udp.try_io(Interest::READABLE, || {
-                let mut buffers = [IoSliceMut::new(buffer)];
-                self.messages.recv((&self.udp).into(), &mut buffers, &mut found)
-            });
-            let [RecvMeta { addr, len, stride, dst_ip, .. }] = found;
-            match received {
-                Ok(_) => {
+            match self.try_read(buffer) {
+                Ok(RecvMeta { addr, len, stride, dst_ip, .. }) => {
                     let from = SocketAddr::new(addr.ip().to_canonical(), addr.port());
                     let mut at = None;
                     if self.local.ip().is_unspecified() {
@@ -230,26 +216,30 @@ impl Socket {
                     return Ok((Received { from, len, segment_len: stride.max(1) }, at));
                 }
                 // The kernel reports an ICMP error of an earlier datagram: skip it.
-                Err(error) if is_about_a_peer(&error) => {}
+                Err(error) if os::concerns_one_datagram(&error) => {}
                 Err(error) => return Err(error),
             }
         }
         Err(io::ErrorKind::WouldBlock.into())
     }
 
+    fn try_read(&self, buffer: &mut [u8]) -> io::Result<RecvMeta> {
+        let mut found = RecvMeta::default();
+        let Some(messages) = &self.messages else {
+            (found.len, found.addr) = self.udp.try_recv_from(buffer)?;
+            found.stride = found.len;
+            return Ok(found);
+        };
+        self.udp.try_io(Interest::READABLE, || {
+            let mut buffers = [IoSliceMut::new(buffer)];
+            messages.recv((&self.udp).into(), &mut buffers, std::slice::from_mut(&mut found))
+        })?;
+        Ok(found)
+    }
+
     fn reaches(&self, addr: SocketAddr) -> bool {
         self.dual_stack || self.local.is_ipv4() == addr.is_ipv4()
     }
-}
-
-/// Returns whether an ICMP message about one peer caused this error. Other errors concern the
-/// socket itself.
-fn is_about_a_peer(error: &io::Error) -> bool {
-    use io::ErrorKind::{ConnectionRefused, ConnectionReset, HostUnreachable, NetworkUnreachable};
-    matches!(
-        error.kind(),
-        ConnectionRefused | ConnectionReset | HostUnreachable | NetworkUnreachable
-    )
 }
 
 #[cfg(test)]

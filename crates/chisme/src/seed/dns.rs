@@ -1,6 +1,6 @@
 //! Resolves A, AAAA and SRV records with the name servers and the search list of the system, or with chosen servers.
 //!
-//! Nothing is cached: each query reads `/etc/resolv.conf` again, because a node may start before its network.
+//! Nothing is cached: each query reads the system's settings again, because a node may start before its network.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -14,6 +14,7 @@ use hickory_resolver::proto::rr::{Name, RData};
 
 use super::lookup::{Target, is_own};
 use super::{SeedError, name_servers};
+use crate::system::os;
 
 /// The maximum number of targets of one SRV name that are resolved.
 const MAX_TARGETS: usize = 128;
@@ -111,8 +112,7 @@ impl Dns {
 
     fn settings(&self) -> Settings {
         if self.chosen_servers.is_empty() {
-            // The C library treats a missing file like an empty one.
-            return Settings::parse(&std::fs::read("/etc/resolv.conf").unwrap_or_default());
+            return Settings::parse(&os::resolv_conf());
         }
         Settings { servers: self.chosen_servers.to_vec(), search: Vec::new(), ndots: 1 }
     }

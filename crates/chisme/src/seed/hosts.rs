@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout_at};
 use super::dns::{Dns, RecordType};
 use super::lookup::{GATHER_TIMEOUT, NameService, Target};
 use super::{ResolverSettings, SeedError, system};
-use crate::system::BoxFuture;
+use crate::system::{BoxFuture, os};
 
 /// How long a look-up waits for further queries once it has addresses.
 const GRACE: Duration = Duration::from_millis(300);
@@ -192,10 +192,9 @@ fn explain(mut errors: BTreeMap<Source, SeedError>) -> SeedError {
 
 /// Returns whether `host` is the name of this machine, with or without its domain.
 fn is_this_host(host: &str) -> bool {
-    let uname = rustix::system::uname();
-    let Ok(own) = uname.nodename().to_str() else { return false };
+    let own = os::host_name();
     let own_without_domain = own.split('.').next().unwrap_or_default();
-    host.eq_ignore_ascii_case(own) || host.eq_ignore_ascii_case(own_without_domain)
+    host.eq_ignore_ascii_case(&own) || host.eq_ignore_ascii_case(own_without_domain)
 }
 
 fn is_multicast_name(host: &str) -> bool {

@@ -24,7 +24,7 @@ pub(super) const GATHER_TIMEOUT: Duration = Duration::from_millis(4_700);
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct ResolverSettings {
-    /// The name servers to query, over UDP and TCP. If empty, the node queries those of `/etc/resolv.conf`, and also asks
+    /// The name servers to query, over UDP and TCP. If empty, the node queries those of the system, and also asks
     /// the resolver of the operating system.
     #[cfg(feature = "dns")]
     pub nameservers: Vec<SocketAddr>,
@@ -112,5 +112,9 @@ fn is_only_here(ip: IpAddr) -> bool {
 
 /// Returns whether this host has the address.
 pub(super) fn is_own(ip: IpAddr) -> bool {
-    std::net::UdpSocket::bind((ip, 0)).is_ok()
+    match if_addrs::get_if_addrs() {
+        Ok(interfaces) => ip.is_loopback() || interfaces.iter().any(|own| own.ip() == ip),
+        // Only in a sandbox that hides the interfaces: Wine, and Linux with `ip_nonlocal_bind`, let a socket bind any address.
+        Err(_) => std::net::UdpSocket::bind((ip, 0)).is_ok(),
+    }
 }

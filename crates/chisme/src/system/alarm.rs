@@ -1,90 +1,47 @@
 //! The timer of the driver: a timerfd on Linux, and tokio's timer where that is not available.
 
-use std::os::fd::OwnedFd;
 use std::time::Duration;
 
-use tokio::io::unix::AsyncFd;
 use tokio::time::{Instant, sleep_until};
 
-use super::descriptor::register;
+use super::os::KernelTimer;
 
 /// A timer that wakes the thread once for each deadline.
 ///
 /// tokio's timer wheel wakes it twice for a deadline that is more than 64 ms away, such as the next probe.
 #[derive(Debug)]
 pub(crate) struct Alarm {
-    timerfd: Option<AsyncFd<OwnedFd>>,
-    /// The deadline for which the timerfd is armed.
+    kernel: Option<KernelTimer>,
+    /// The deadline for which the kernel timer is armed.
     armed: Option<Instant>,
 }
 
 impl Alarm {
     /// Creates a timer. Needs a tokio runtime with I/O enabled.
     pub(crate) fn new() -> Self {
-        let timerfd = sys::timerfd().and_then(|fd| register(fd).ok());
-        Self { timerfd, armed: None }
+        Self { kernel: KernelTimer::new().ok(), armed: None }
     }
 
     /// Creates a timer that follows the clock of the tokio runtime, which may be paused.
     pub(crate) const fn of_runtime() -> Self {
-        Self { timerfd: None, armed: None }
+        Self { kernel: None, armed: None }
     }
 
     /// Waits until `deadline`. It may return early after a call with another deadline was cancelled. Cancel safe.
     pub(crate) async fn wait(&mut self, deadline: Instant) {
-        let Some(timerfd) = &self.timerfd else { return sleep_until(deadline).await };
+        let Some(timer) = &self.kernel else { return sleep_until(deadline).await };
         if self.armed != Some(deadline) {
             // Whole milliseconds, as in tokio, so that close deadlines share a wake-up. Zero would disarm the timer.
             let nanos = deadline.saturating_duration_since(Instant::now()).as_nanos();
             let millis = u64::try_from(nanos.div_ceil(1_000_000)).unwrap_or(u64::MAX);
             let delay = Duration::from_millis(millis).max(Duration::from_nanos(1));
-            if !sys::arm(timerfd.get_ref(), delay) {
+            if timer.arm(delay).is_err() {
                 return sleep_until(deadline).await;
             }
             self.armed = Some(deadline);
         }
-        // Arming resets the expiration count, so the timerfd needs no read.
-        if let Ok(mut ready) = timerfd.readable().await {
-            ready.clear_ready();
-        }
+        timer.expired().await;
         self.armed = None;
-    }
-}
-
-#[cfg(target_os = "linux")]
-mod sys {
-    use std::os::fd::OwnedFd;
-    use std::time::Duration;
-
-    use rustix::time::{
-        Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create,
-        timerfd_settime,
-    };
-
-    pub(super) fn timerfd() -> Option<OwnedFd> {
-        let flags = TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC;
-        timerfd_create(TimerfdClockId::Monotonic, flags).ok()
-    }
-
-    /// Makes the timer expire once, after `delay`. Returns false if that fails.
-    pub(super) fn arm(timerfd: &OwnedFd, delay: Duration) -> bool {
-        let Ok(it_value) = Timespec::try_from(delay) else { return false };
-        let once = Itimerspec { it_interval: Timespec::default(), it_value };
-        timerfd_settime(timerfd, TimerfdTimerFlags::empty(), &once).is_ok()
-    }
-}
-
-#[cfg(not(target_os = "linux"))]
-mod sys {
-    use std::os::fd::OwnedFd;
-    use std::time::Duration;
-
-    pub(super) const fn timerfd() -> Option<OwnedFd> {
-        None
-    }
-
-    pub(super) const fn arm(_timerfd: &OwnedFd, _delay: Duration) -> bool {
-        false
     }
 }
 

@@ -1,7 +1,7 @@
-//! What the node needs from the operating system apart from the network.
+//! Threads, timers and signals, and all code that differs between operating systems.
 
 pub(crate) mod alarm;
-pub(crate) mod descriptor;
+pub(crate) mod os;
 pub(crate) mod signals;
 pub(crate) mod thread;
 

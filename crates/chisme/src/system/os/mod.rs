@@ -1,0 +1,37 @@
+//! Everything that differs between operating systems. No other module of this crate tests the target.
+//!
+//! | module | compiled for | provides |
+//! |---|---|---|
+//! | `linux` | Linux | optional kernel features: timerfd, netlink, the sender of an ICMP error |
+//! | `portable` | other systems | the same items, which report that the feature is missing |
+//! | `unix`, `windows` | each family | signals, the host name, name servers, socket errors |
+//!
+//! `--cfg chisme_portable` selects `portable` on Linux, so that tests can run the code that macOS uses.
+
+#[cfg(all(target_os = "linux", not(chisme_portable)))]
+mod linux;
+#[cfg(any(not(target_os = "linux"), chisme_portable))]
+mod portable;
+#[cfg(unix)]
+mod unix;
+#[cfg(windows)]
+mod windows;
+
+#[cfg(all(target_os = "linux", not(chisme_portable)))]
+use linux as kernel;
+#[cfg(any(not(target_os = "linux"), chisme_portable))]
+use portable as kernel;
+#[cfg(unix)]
+use unix as family;
+#[cfg(windows)]
+use windows as family;
+
+#[cfg(feature = "dns")]
+pub(crate) use family::resolv_conf;
+pub(crate) use family::{
+    PORT_UNREACHABLE, allow_rebinding, concerns_one_datagram, host_name, shutdown_signal,
+};
+pub(crate) use kernel::{
+    AddressNotifications, IcmpErrors, KernelTimer, allow_fragments, can_call_system_resolver,
+    temporary_addresses,
+};
