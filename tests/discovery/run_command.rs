@@ -320,7 +320,8 @@ fn earlier_child_of_chisme_run_keeps_running() {
     let run = format!("{CHISME} run --leader job --max-candidates 1 -- true");
     let script = format!("{server} & echo server=$!; exec {run}");
     let mut shell = Command::new("sh");
-    let mut run = Program::start(shell.env("CHISME_RUNTIME_DIR", agent.dir()).args(["-c", &script]));
+    let mut run =
+        Program::start(shell.env("CHISME_RUNTIME_DIR", agent.dir()).args(["-c", &script]));
     let server = parse_pid(&run.expect("server="));
     assert_eq!(run.expect_end(), Some(0));
     until("the server answers", || answers(port));

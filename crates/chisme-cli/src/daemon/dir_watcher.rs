@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use crate::process::linux_events::DirWatch;
+use crate::process::os::DirWatch;
 use crate::runtime_dir::directory::RuntimeDir;
 use crate::runtime_dir::location::session_parents;
 

@@ -3,14 +3,16 @@
 use std::io;
 use std::net::SocketAddr;
 
+use socket2::SockRef;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::runtime::Handle;
+
+use crate::process::os;
 
 /// The number of connections that the kernel keeps until they are accepted.
 const BACKLOG: u32 = 4096;
 
 /// How many unsent bytes the kernel takes for a connection. Its default is megabytes, even if the client reads nothing.
-#[cfg(target_os = "linux")]
 const MAX_UNSENT_BYTES: u32 = 16 * 1024;
 
 /// Starts a thread with a tokio runtime of its own, which runs until the process ends.
@@ -30,9 +32,7 @@ pub(crate) fn bind(addr: SocketAddr) -> io::Result<TcpListener> {
     let socket = if addr.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
     socket.set_reuseaddr(true)?;
     socket.set_nodelay(true)?;
-    // Some sandboxes lack this option. Then the kernel only buffers more.
-    #[cfg(target_os = "linux")]
-    let _ = socket2::SockRef::from(&socket).set_tcp_notsent_lowat(MAX_UNSENT_BYTES);
+    os::limit_unsent_bytes(&SockRef::from(&socket), MAX_UNSENT_BYTES);
     socket.bind(addr)?;
     socket.listen(BACKLOG)
 }

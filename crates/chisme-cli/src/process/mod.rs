@@ -1,13 +1,12 @@
 //! What the program needs from the operating system as a process: signals, child processes, panics and service managers.
 
-pub(crate) mod core_dumps;
 pub(crate) mod demo_child;
 pub(crate) mod home_dir;
 pub(crate) mod interrupt;
-pub(crate) mod linux_events;
+pub(crate) mod orphans;
+pub(crate) mod os;
 pub(crate) mod panics;
 pub(crate) mod pid1;
-mod procfs;
 pub(crate) mod signals;
 pub(crate) mod supervisor;
 pub(crate) mod systemd;

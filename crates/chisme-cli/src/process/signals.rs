@@ -9,7 +9,7 @@ use rustix::io::Errno;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::{sleep, timeout};
 
-use super::{linux_events, procfs};
+use super::os;
 
 /// When a terminal closes, SIGHUP comes a moment before it is gone, or after.
 const TERMINAL_CLOSE_DELAY: Duration = Duration::from_millis(100);
@@ -42,7 +42,7 @@ pub(crate) enum SignalRequest {
 impl Signals {
     pub(crate) fn listen() -> io::Result<Self> {
         // Look at this first: a signal with a handler is not ignored any more.
-        let ends_with_terminal = open_terminal().is_ok() && !procfs::ignores_hangup();
+        let ends_with_terminal = open_terminal().is_ok() && !os::ignores_hangup();
         Ok(Self {
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,
@@ -86,14 +86,11 @@ impl Signals {
 /// Waits until this process has lost its terminal. That happens when the leader of its session, usually a shell, exits.
 async fn until_terminal_is_gone() {
     while !is_terminal_gone() {
-        if let Some(leader) = procfs::session_leader() {
-            let Ok(exited) = timeout(SLOW_POLL_INTERVAL, linux_events::exit_of(leader)).await
-            else {
-                continue;
-            };
-            if exited.is_ok() && is_terminal_gone() {
-                return;
-            }
+        let Ok(exited) = timeout(SLOW_POLL_INTERVAL, os::session_leader_exit()).await else {
+            continue;
+        };
+        if exited.is_ok() && is_terminal_gone() {
+            return;
         }
         sleep(POLL_INTERVAL).await;
     }

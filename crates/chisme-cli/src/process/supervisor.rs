@@ -1,26 +1,27 @@
 //! The supervisor process, `chisme guard`, which stands between `chisme run` and its program.
 //!
 //! `chisme run` may be killed, and its program may be a shell that has started another one. So the supervisor is a process of its
-//! own. The kernel tells it when `chisme run` has ended. It passes signals on to the program. When a signal has ended the
-//! program, the supervisor ends what the program has left behind. If the supervisor itself is killed, the kernel signals the program.
+//! own, which ends the program when `chisme run` has ended. It forwards signals to the program. When a signal has ended the
+//! program, the supervisor ends what the program has left behind. If the supervisor itself is killed, `chisme run` does that.
 
-use std::collections::BTreeSet;
 use std::io::stdin;
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{sleep, spawn};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::Context;
 use chisme_terminal::{UsageError, complain};
-use rustix::process::{Pid, Signal, WaitOptions, getppid, kill_process, wait};
+use rustix::process::{Pid, Signal, getppid, kill_process};
 use rustix::termios::tcgetpgrp;
 use signal_hook::iterator::SignalsInfo;
 use signal_hook::iterator::exfiltrator::WithOrigin;
 
+use super::orphans::Orphans;
+use super::os::{self, ignores_hangup, process_group};
 use super::pid1::wait_for;
-use super::procfs::{children, ignores_hangup, process_group};
 
 /// The signals that reach the program through `chisme run`.
 pub(crate) const FORWARDED_SIGNALS: [Signal; 6] =
@@ -34,10 +35,9 @@ pub(crate) const TERMINATING_SIGNALS: [Signal; 3] = [Signal::TERM, Signal::INT, 
 const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The same for a leader's program, also when the lead is lost. Its successor waits no longer.
 pub(crate) const LEADER_KILL_TIMEOUT: Duration = Duration::from_millis(500);
-const REAP_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A higher exit status means that a signal has ended the program.
-const SIGNAL_EXIT_BASE: u8 = 128;
+pub(crate) const SIGNAL_EXIT_BASE: u8 = 128;
 
 /// Whether a signal has asked the program to end.
 static IS_ENDING: AtomicBool = AtomicBool::new(false);
@@ -68,7 +68,7 @@ impl Program {
         self == Self::Service && has_terminal(run)
     }
 
-    const fn kill_timeout(self) -> Duration {
+    pub(crate) const fn kill_timeout(self) -> Duration {
         match self {
             Self::Service => KILL_TIMEOUT,
             Self::Leader => LEADER_KILL_TIMEOUT,
@@ -92,36 +92,9 @@ pub(crate) fn forwarded() -> Vec<i32> {
     signals
 }
 
-/// Returns a command that runs `chisme` again. An upgrade may have replaced its file since the start.
+/// Returns a command that runs `chisme` again.
 pub(crate) fn this_program() -> anyhow::Result<Command> {
-    let path = std::env::current_exe().context("cannot find the program chisme")?;
-    Ok(if path.exists() { Command::new(path) } else { Command::new("/proc/self/exe") })
-}
-
-/// Makes the orphans of all descendants children of this process.
-pub(crate) fn adopt_orphans() -> std::io::Result<()> {
-    #[cfg(target_os = "linux")]
-    rustix::process::set_child_subreaper(Some(rustix::process::getpid()))?;
-    Ok(())
-}
-
-/// Ends what the program has left behind, and kills what remains after `timeout`. These processes are children of this one by
-/// now. When they end, those that they have started follow.
-pub(crate) fn terminate_orphans(timeout: Duration) {
-    let start = Instant::now();
-    let mut signalled = BTreeSet::new();
-    // A process that waits for a disk may outlast even SIGKILL.
-    while reap_children() && start.elapsed() < timeout + KILL_TIMEOUT {
-        let is_late = start.elapsed() >= timeout;
-        let signal = if is_late { Signal::KILL } else { Signal::TERM };
-        for child in children() {
-            if is_late || signalled.insert(child.as_raw_pid()) {
-                // It may have ended meanwhile.
-                _ = kill_process(child, signal);
-            }
-        }
-        sleep(REAP_INTERVAL);
-    }
+    Ok(Command::new(os::own_executable().context("cannot find the program chisme")?))
 }
 
 /// Runs a program for the process `parent`, which is `chisme run`. Returns the exit status of the program.
@@ -132,9 +105,12 @@ pub(crate) fn supervise(
 ) -> anyhow::Result<ExitCode> {
     let parent = i32::try_from(parent).ok().and_then(Pid::from_raw);
     let received = SignalsInfo::<WithOrigin>::new(forwarded())?;
-    #[cfg(target_os = "linux")]
-    rustix::process::set_parent_process_death_signal(Some(Signal::TERM))?;
-    adopt_orphans()?;
+    // A program that uses the terminal from the background stops its whole group, which may contain this process.
+    for signal in [Signal::TTIN, Signal::TTOU] {
+        signal_hook::flag::register(signal.as_raw(), Arc::default())?;
+    }
+    os::signal_on_parent_exit(Signal::TERM)?;
+    let orphans = Orphans::adopt()?;
     if getppid() != parent {
         // It was killed in this moment.
         return Ok(ExitCode::FAILURE);
@@ -143,8 +119,7 @@ pub(crate) fn supervise(
     program.args(["guard", "--become", &std::process::id().to_string()]).args(kind.flags());
     program.arg("--").args(command);
     if !kind.shares_terminal(parent) {
-        // A signal to the group of `chisme run` must not reach the program before the service has drained.
-        program.process_group(0);
+        os::set_program_group(&mut program);
     }
     let child = program.spawn().context("cannot start a process")?;
     let program = Pid::from_raw(child.id().cast_signed()).context("the program has no id")?;
@@ -153,9 +128,9 @@ pub(crate) fn supervise(
     HAS_ENDED.store(true, Ordering::Relaxed);
     let was_signalled = status > SIGNAL_EXIT_BASE;
     let was_ended = was_signalled || IS_ENDING.load(Ordering::Relaxed);
-    let is_in_background = !was_ended && reap_children();
+    let is_in_background = !was_ended && !orphans.running(process_group()).is_empty();
     if was_ended || kind == Program::Leader {
-        terminate_orphans(kind.kill_timeout());
+        orphans.terminate(process_group(), kind.kill_timeout());
     }
     if is_in_background {
         complain(
@@ -165,7 +140,7 @@ pub(crate) fn supervise(
     Ok(ExitCode::from(status))
 }
 
-/// Becomes the program. The kernel ends it with the supervisor, which has the process id `supervisor`.
+/// Becomes the program. On Linux, it ends with the supervisor, which has the process id `supervisor`.
 pub(crate) fn become_program(
     supervisor: u32,
     kind: Program,
@@ -174,11 +149,10 @@ pub(crate) fn become_program(
     let [program, arguments @ ..] = command else {
         return Err(UsageError::new("the program is missing").into());
     };
-    #[cfg(target_os = "linux")]
-    rustix::process::set_parent_process_death_signal(Some(match kind {
+    os::signal_on_parent_exit(match kind {
         Program::Service => Signal::TERM,
         Program::Leader => Signal::KILL,
-    }))?;
+    })?;
     if getppid().map(Pid::as_raw_pid) != i32::try_from(supervisor).ok() {
         return Ok(ExitCode::FAILURE);
     }
@@ -215,17 +189,6 @@ fn forward(
                 _ = kill_process(program, Signal::KILL);
             }
             return;
-        }
-    }
-}
-
-/// Collects the children that have ended. Returns whether others still run.
-fn reap_children() -> bool {
-    loop {
-        match wait(WaitOptions::NOHANG) {
-            Ok(Some(_)) => {}
-            Ok(None) => return true,
-            Err(_) => return false,
         }
     }
 }

@@ -8,6 +8,7 @@ use rustix::process::getuid;
 
 use super::location::{self, SYSTEM_DIR};
 use crate::process::home_dir::tilde;
+use crate::process::os;
 
 pub(super) fn no_agent_message(path: &Path) -> String {
     let nobody = format!("no agent runs here (looked in {})", tilde(path));
@@ -16,8 +17,7 @@ pub(super) fn no_agent_message(path: &Path) -> String {
         return plain;
     }
     // Everybody can read this list of the kernel, but not the directories of other users.
-    let sockets = fs::read("/proc/net/unix").unwrap_or_default();
-    let sockets = String::from_utf8_lossy(&sockets);
+    let sockets = os::unix_socket_table();
     let Some((user, dir)) = agent_elsewhere(&sockets, path) else { return plain };
     // Any user can put a socket into a directory that is named after somebody else.
     if dir != SYSTEM_DIR && fs::symlink_metadata(dir).is_ok_and(|found| found.uid() != user) {

@@ -25,10 +25,11 @@ use crate::client::lease::{LEASE_TTL, Registration, validate};
 use crate::client::notice::notice;
 use crate::config::flags::{RunArgs, Target};
 use crate::config::secret_variables;
+use crate::process::orphans::Orphans;
 use crate::process::pid1::wait_for;
 use crate::process::supervisor::{
-    FORWARDED_SIGNALS, LEADER_KILL_TIMEOUT, Program, TERMINATING_SIGNALS, adopt_orphans, forwarded,
-    terminate_orphans, this_program,
+    FORWARDED_SIGNALS, LEADER_KILL_TIMEOUT, Program, SIGNAL_EXIT_BASE, TERMINATING_SIGNALS,
+    forwarded, this_program,
 };
 
 /// How long the program still gets requests after the service drains, besides the TTL of DNS. Traefik applies a change at most
@@ -49,7 +50,8 @@ pub(crate) async fn run(args: &RunArgs, target: &Target) -> anyhow::Result<ExitC
     let offer = offer(args)?;
     let registration = offer.as_ref().map(|(id, offer)| Registration::new(id, offer, target));
     let kind = if args.leader.is_some() { Program::Leader } else { Program::Service };
-    let mut runner = Runner { args, registration, signals: listen(kind)? };
+    let mut runner =
+        Runner { args, registration, signals: listen(kind)?, orphans: Orphans::adopt()? };
     let status = match args.leader.as_deref().zip(args.max_candidates) {
         Some((job, bound)) => {
             let mut candidacy = Candidacy::new(job, bound, target);
@@ -81,6 +83,8 @@ struct Runner<'a> {
     args: &'a RunArgs,
     registration: Option<Registration<'a>>,
     signals: mpsc::Receiver<Signal>,
+    /// If the supervisor is killed, this process ends the program.
+    orphans: Orphans,
 }
 
 /// How the term of a leader has ended.
@@ -93,7 +97,7 @@ enum Term {
 impl Runner<'_> {
     /// Runs the program once, and returns its exit status.
     async fn run_as_service(&mut self) -> anyhow::Result<u8> {
-        let supervisor = start_supervisor(Program::Service, &self.args.command)?;
+        let (supervisor, group) = start_supervisor(Program::Service, &self.args.command)?;
         let status = tokio::select! {
             // As process 1 of a container, this also collects orphans.
             status = in_background(move || wait_for(supervisor)) => status,
@@ -101,6 +105,9 @@ impl Runner<'_> {
             () = self.attend(supervisor, MAX_WAIT_TIMEOUT) => 1,
         };
         self.deregister().await;
+        if status > SIGNAL_EXIT_BASE {
+            self.orphans.terminate(group, Program::Service.kill_timeout());
+        }
         Ok(status)
     }
 
@@ -111,8 +118,6 @@ impl Runner<'_> {
         let has_terminal = stdin().is_terminal();
         // Unlike `signals`, this remembers a signal that came during a term.
         let mut shutdown = pin!(shutdown_signal());
-        // If the supervisor is killed, this process ends the program.
-        adopt_orphans()?;
         loop {
             tokio::select! {
                 biased;
@@ -138,7 +143,7 @@ impl Runner<'_> {
 
     /// Runs the program for one term. None of its processes remains afterwards.
     async fn run_term(&mut self, candidacy: &mut Candidacy<'_>) -> anyhow::Result<Term> {
-        let supervisor = start_supervisor(Program::Leader, &self.args.command)?;
+        let (supervisor, group) = start_supervisor(Program::Leader, &self.args.command)?;
         let mut exit = pin!(in_background(move || wait_for(supervisor)));
         let term = tokio::select! {
             status = &mut exit => Term::Finished(status),
@@ -152,12 +157,12 @@ impl Runner<'_> {
                     _ = kill_process(supervisor, Signal::KILL);
                     exit.await;
                 }
-                terminate_orphans(Duration::ZERO);
+                self.orphans.terminate(group, Duration::ZERO);
                 notice(&format!("this node no longer leads, and has stopped the program: {why}"));
                 Term::Deposed
             }
         };
-        terminate_orphans(Duration::ZERO);
+        self.orphans.terminate(group, Duration::ZERO);
         Ok(term)
     }
 
@@ -199,18 +204,20 @@ impl Runner<'_> {
     }
 }
 
-/// Starts the program below a supervisor, which ends it if this process is killed. Returns the supervisor.
-fn start_supervisor(kind: Program, program: &[String]) -> anyhow::Result<Pid> {
+/// Starts the program below a supervisor, which ends it if this process is killed. Returns the supervisor and its process group.
+fn start_supervisor(kind: Program, program: &[String]) -> anyhow::Result<(Pid, Option<Pid>)> {
     let mut supervisor = this_program()?;
     secret_variables::remove_secrets(&mut supervisor);
     supervisor.args(["guard", &std::process::id().to_string()]).args(kind.flags());
     supervisor.arg("--").args(program);
-    if !kind.shares_terminal(Some(getpid())) {
-        // A signal that kills the group of this process must not kill the supervisor.
+    let shares_group = kind.shares_terminal(Some(getpid()));
+    if !shares_group {
+        // A signal to the group of this process must neither kill the supervisor, nor reach the program before the drain.
         supervisor.process_group(0);
     }
     let supervisor = supervisor.spawn().context("cannot start a process")?;
-    Pid::from_raw(supervisor.id().cast_signed()).context("the process has no id")
+    let id = Pid::from_raw(supervisor.id().cast_signed()).context("the process has no id")?;
+    Ok((id, Some(if shares_group { getpid() } else { id })))
 }
 
 /// Passes signals on to the program, until one asks it to end. Returns that one.
