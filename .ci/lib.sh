@@ -3,6 +3,9 @@
 as_root=()
 [ "$(id -u)" -eq 0 ] || as_root=(sudo)
 
+# The members of the workspace that are not published, as arguments of cargo.
+unpublished=(--exclude chisme-architecture --exclude chisme-fuzz --exclude chisme-figures)
+
 step() { printf '\n== %s\n' "$*"; }
 
 # The tools may be in sbin, which is not in everybody's PATH.
@@ -17,10 +20,13 @@ is_installed() {
         nftables) has nft ;;
         dnsmasq-base) has dnsmasq ;;
         dnsutils) has dig ;;
+        procps) has ps ;;
         python3-pip) python3 -m pip --version >/dev/null 2>&1 ;;
         systemd) has systemd-analyze ;;
         dpkg) has dpkg-deb ;;
         prometheus) has promtool ;;
+        wine64) [ -x /usr/lib/wine/wine64 ] || has wine64 ;;
+        gcc-mingw-w64-x86-64-win32) has x86_64-w64-mingw32-gcc ;;
         faketime) compgen -G '/usr/lib*/*/faketime/libfaketime.so.1' >/dev/null ;;
         *) has "$1" ;;
     esac
@@ -45,4 +51,35 @@ install_cargo_deny() {
     install_missing python3 python3-pip
     python3 -m pip install --quiet --root-user-action ignore --no-deps --require-hashes --upgrade --target target/tools -r .ci/requirements.txt
     PATH=$PWD/target/tools/bin:$PATH
+}
+
+# The compiler for other systems and for WebAssembly: conda-forge has their standard libraries for this version.
+cross_rust=1.96.0
+
+# use_rust VERSION [TARGET...]: makes this shell use that compiler, with a target folder of its own. Call it in a subshell.
+# The target `rust-src` stands for the source of the standard library.
+use_rust() {
+    local version=$1 target tools components=() packages=()
+    shift
+    for target in "$@"; do
+        [ "$target" = rust-src ] || target=rust-std-$target
+        components+=(--component "$target")
+        packages+=("$target=$version")
+    done
+    tools=$(realpath -m "${CARGO_TARGET_DIR:-target}")/rust-$version
+    export CARGO_TARGET_DIR=$tools/target
+    if rustup toolchain install "$version" --profile minimal --no-self-update "${components[@]}" >/dev/null 2>&1; then
+        export RUSTUP_TOOLCHAIN=$version
+    elif has micromamba; then
+        local action=create
+        [ ! -d "$tools/conda" ] || action=install
+        # Without the C compiler that the package depends on: it is large, and the one of the system works.
+        micromamba "$action" --yes --quiet --no-deps --prefix "$tools/conda" --channel conda-forge \
+            "rust=$version" "rust-std-$(uname -m)-unknown-linux-gnu=$version" "${packages[@]}" >/dev/null
+        PATH=$tools/conda/bin:$PATH
+    else
+        echo "cannot install Rust $version: this needs rustup with network access, or micromamba" >&2
+        return 1
+    fi
+    rustc --version | grep "^rustc $version"
 }

@@ -6,6 +6,7 @@ mod cycles;
 mod imports;
 mod layers;
 mod orphans;
+mod systems;
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,0 +1,56 @@
+//! What differs between operating systems stays in the modules named `os`, and the repository can be checked out on each system.
+
+use std::path::{Path, PathBuf};
+
+use crate::{entries, read, repository};
+
+/// The words with which a `cfg` tests the operating system.
+const TARGET_TESTS: [&str; 5] = ["unix", "windows", "target_os", "target_env", "target_vendor"];
+
+#[test]
+fn only_os_modules_test_the_operating_system() {
+    let mut problems = Vec::new();
+    for (_, root) in crate::crates() {
+        for file in files(root.parent().expect("it is in src")) {
+            let is_rust = file.extension().is_some_and(|extension| extension == "rs");
+            if is_rust && !file.iter().any(|part| part == "os") && tests_target(&read(&file)) {
+                problems.push(file);
+            }
+        }
+    }
+    assert!(problems.is_empty(), "move the `cfg` of these files to a module `os`: {problems:#?}");
+}
+
+/// Git for Windows checks a symbolic link out as a text file.
+#[test]
+fn repository_has_no_symbolic_links() {
+    for folder in ["crates", "simulations", "tests"] {
+        for file in files(&repository().join(folder)) {
+            assert!(!file.is_symlink(), "{} is a symbolic link", file.display());
+        }
+    }
+}
+
+/// Returns whether the code above the unit tests has a `cfg` for an operating system.
+fn tests_target(source: &str) -> bool {
+    for line in source.lines().take_while(|line| *line != "#[cfg(test)]") {
+        let is_cfg = ["cfg(", "cfg!(", "cfg_attr("].iter().any(|start| line.contains(start));
+        if is_cfg && TARGET_TESTS.iter().any(|word| line.contains(word)) {
+            return true;
+        }
+    }
+    false
+}
+
+/// Returns the files and links below `folder`, apart from build output.
+fn files(folder: &Path) -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    for path in entries(folder) {
+        if path.is_symlink() || !path.is_dir() {
+            found.push(path);
+        } else if !path.ends_with("target") {
+            found.extend(files(&path));
+        }
+    }
+    found
+}
