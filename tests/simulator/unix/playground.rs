@@ -236,6 +236,14 @@ fn playground_goes_back_and_changes_the_past() {
 }
 
 #[test]
+fn truncated_link_is_reported() {
+    let (_server, address) = serve(&[]);
+    let address = format!("{address}#%7B%22nodes%22%3A5%2C%22fau");
+    let Some(mut page) = Browser::open(Command::new("sh"), &address) else { return };
+    page.expect("This link is incomplete or damaged");
+}
+
+#[test]
 fn playground_shows_how_a_message_spreads() {
     let Some(mut all) = Playground::open(&[]) else { return };
     all.press("Pause");

@@ -270,16 +270,27 @@ function remember() {
   history.replaceState(null, "", `#${encodeURIComponent(JSON.stringify(state))}`);
 }
 
+/** Takes the experiment from the address of the page, if it has one. Throws if the link is damaged. */
 function recall() {
+  if (!location.hash.slice(1)) return;
+  const state = parseLink();
+  if (!state) throw new Error("This link is incomplete or damaged. Copy it again, or remove the part after # to start a new run.");
+  const { now: at, playing: plays, speed: fast, ...rest } = state;
+  experiment = { ...experiment, set: {}, ...rest };
+  now = Math.min(Math.max(Number(at) || 0, 0), offer.longest);
+  playing = plays !== false;
+  speed = Number(fast) || 1;
+}
+
+/** Returns the state in the address, unless the page cannot show it. The engine checks the rest. */
+function parseLink() {
   try {
-    const { now: at, playing: plays, speed: fast, ...rest } = JSON.parse(decodeURIComponent(location.hash.slice(1)));
-    if (!Array.isArray(rest.faults) || !rest.faults.every((fault) => FAULTS[fault.kind] && Array.isArray(fault.nodes))) return;
-    experiment = { ...experiment, set: {}, ...rest };
-    now = Math.min(Number(at) || 0, offer.longest);
-    playing = plays !== false;
-    speed = Number(fast) || 1;
+    const state = JSON.parse(decodeURIComponent(location.hash.slice(1)));
+    const { nodes, detectors, faults } = { ...experiment, ...state };
+    if (!Number.isInteger(nodes) || nodes > Math.max(offer.max_nodes, experiment.nodes) || !Array.isArray(detectors)) return undefined;
+    return faults.every((fault) => Object.hasOwn(FAULTS, fault.kind) && Array.isArray(fault.nodes)) ? state : undefined;
   } catch {
-    // The address has no experiment.
+    return undefined;
   }
 }
 
