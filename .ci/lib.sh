@@ -59,26 +59,35 @@ cross_rust=1.96.0
 # use_rust VERSION [TARGET...]: makes this shell use that compiler, with a target folder of its own. Call it in a subshell.
 # The target `rust-src` stands for the source of the standard library.
 use_rust() {
-    local version=$1 target tools components=() packages=()
+    local version=$1 part tools rustup_parts=() conda_parts=()
     shift
-    for target in "$@"; do
-        [ "$target" = rust-src ] || target=rust-std-$target
-        components+=(--component "$target")
-        packages+=("$target=$version")
+    for part in "$@"; do
+        if [ "$part" = rust-src ]; then
+            rustup_parts+=(--component rust-src)
+            conda_parts+=("rust-src=$version")
+        else
+            rustup_parts+=(--target "$part")
+            conda_parts+=("rust-std-$part=$version")
+        fi
     done
     tools=$(realpath -m "${CARGO_TARGET_DIR:-target}")/rust-$version
+    mkdir -p "$tools"
     export CARGO_TARGET_DIR=$tools/target
-    if rustup toolchain install "$version" --profile minimal --no-self-update "${components[@]}" >/dev/null 2>&1; then
+    # Two installations at once would disturb each other.
+    local locked=(flock "$tools/..")
+    if "${locked[@]}" rustup toolchain install "$version" --profile minimal --no-self-update "${rustup_parts[@]}" \
+        >"$tools/rustup.log" 2>&1; then
         export RUSTUP_TOOLCHAIN=$version
     elif has micromamba; then
         local action=create
         [ ! -d "$tools/conda" ] || action=install
         # Without the C compiler that the package depends on: it is large, and the one of the system works.
-        micromamba "$action" --yes --quiet --no-deps --prefix "$tools/conda" --channel conda-forge \
-            "rust=$version" "rust-std-$(uname -m)-unknown-linux-gnu=$version" "${packages[@]}" >/dev/null
+        "${locked[@]}" micromamba "$action" --yes --quiet --no-deps --prefix "$tools/conda" --channel conda-forge \
+            "rust=$version" "rust-std-$(uname -m)-unknown-linux-gnu=$version" "${conda_parts[@]}" >/dev/null
         PATH=$tools/conda/bin:$PATH
     else
-        echo "cannot install Rust $version: this needs rustup with network access, or micromamba" >&2
+        cat "$tools/rustup.log" >&2
+        echo "cannot install Rust $version: rustup has failed, and micromamba is not installed" >&2
         return 1
     fi
     rustc --version | grep "^rustc $version"

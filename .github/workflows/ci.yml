@@ -14,7 +14,7 @@ jobs:
       - run: .ci/run
   macos:
     runs-on: macos-latest
-    timeout-minutes: 30
+    timeout-minutes: 60
     env:
       RUSTUP_TOOLCHAIN: "1.95.0"
     steps:
@@ -22,7 +22,7 @@ jobs:
       - run: cargo test --workspace --no-fail-fast
   windows:
     runs-on: windows-latest
-    timeout-minutes: 30
+    timeout-minutes: 60
     env:
       RUSTUP_TOOLCHAIN: "1.95.0"
     steps:
