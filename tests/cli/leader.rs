@@ -16,6 +16,8 @@ use crate::harness::{Agent, Loopback, Program, until};
 const PROGRAM: &str = "
 import fcntl, os, signal, sys, time
 signal.signal(signal.SIGTERM, signal.SIG_IGN)
+if sys.argv[3] == 'pass':
+    os.setpgid(0, 0)  # as `timeout` does
 lock = open(sys.argv[1] + '/lock', 'w')
 try:
     fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)

@@ -241,6 +241,11 @@ while True:
 /// The terminal sends Ctrl-C to the program, too. Other signals are passed on.
 #[test]
 fn program_gets_each_signal_once() {
+    expect_each_signal_once(&[]);
+}
+
+/// Presses Ctrl-C, sends the `interrupts`, and then SIGTERM.
+fn expect_each_signal_once(interrupts: &[Signal]) {
     let loopback = Loopback::new();
     let n1 = Spec::named("n1").bind(&loopback.at(1)).no_seeds().start_ready();
     let api = Api::of(n1.dir());
@@ -260,12 +265,15 @@ fn program_gets_each_signal_once() {
     terminal.press(b"\x03");
     terminal.expect("first");
     assert_eq!(status(), "running", "the program goes on");
-    kill_process(pid, Signal::INT).expect("it runs");
-    terminal.expect("second");
-    assert_eq!(status(), "draining");
+    let mut words = ["second", "third"].into_iter();
+    for signal in interrupts {
+        kill_process(pid, *signal).expect("it runs");
+        terminal.expect(words.next().expect("a word for each"));
+        assert_eq!(status(), "draining");
+    }
     kill_process(pid, Signal::TERM).expect("it runs");
     assert_eq!(terminal.expect_end(), Some(143));
-    assert!(!terminal.expect("second").contains("third"));
+    assert!(!terminal.expect("first").contains(words.next().expect("a word is left")));
 }
 
 /// A shell that prints the id of its parent, and then waits for a web server on `port`.
@@ -328,11 +336,16 @@ fn earlier_child_of_chisme_run_keeps_running() {
     kill_process(server, Signal::KILL).expect("it still runs");
 }
 
-/// Only on Linux can `chisme run` find a process that has left the process group.
+/// Only on Linux can `chisme run` find a process that has left the process group, and tell `kill -INT` from Ctrl-C.
 #[cfg(target_os = "linux")]
 mod linux {
     use crate::discovery::fixtures::AgentFixture;
     use crate::harness::cli::start;
+
+    #[test]
+    fn sigint_from_another_process_is_forwarded_once() {
+        super::expect_each_signal_once(&[super::Signal::INT]);
+    }
 
     #[test]
     fn program_that_goes_to_the_background_is_reported() {

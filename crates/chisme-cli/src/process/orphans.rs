@@ -13,7 +13,9 @@ use super::os;
 const REAP_TIMEOUT: Duration = Duration::from_secs(10);
 const REAP_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The descendants of this process that have lost their parent. `group` is always the process group of the supervisor.
+/// The descendants of this process that have lost their parent.
+///
+/// Linux finds all of them. Other systems find those in the process `groups` that the methods take.
 pub(crate) struct Orphans {
     /// Processes from before the program, such as the agent in `chisme agent & exec chisme run`.
     unrelated: Vec<Pid>,
@@ -23,23 +25,23 @@ impl Orphans {
     /// Starts to track orphans. Call it before the program starts.
     pub(crate) fn adopt() -> io::Result<Self> {
         os::adopt_orphans()?;
-        Ok(Self { unrelated: os::orphans(os::process_group()) })
+        Ok(Self { unrelated: os::orphans(os::process_group().as_slice()) })
     }
 
     /// Returns the orphans that still run, and reaps the others.
-    pub(crate) fn running(&self, group: Option<Pid>) -> Vec<Pid> {
+    pub(crate) fn running(&self, groups: &[Pid]) -> Vec<Pid> {
         while let Ok(Some(_)) = wait(WaitOptions::NOHANG) {}
-        let mut running = os::orphans(group);
+        let mut running = os::orphans(groups);
         running.retain(|process| !self.unrelated.contains(process));
         running
     }
 
     /// Sends SIGTERM to all orphans, and SIGKILL after `timeout`. When an orphan ends, its children become orphans.
-    pub(crate) fn terminate(&self, group: Option<Pid>, timeout: Duration) {
+    pub(crate) fn terminate(&self, groups: &[Pid], timeout: Duration) {
         let start = Instant::now();
         let mut signalled = BTreeSet::new();
         while start.elapsed() < timeout + REAP_TIMEOUT {
-            let running = self.running(group);
+            let running = self.running(groups);
             if running.is_empty() {
                 return;
             }

@@ -3,6 +3,11 @@
 //! `chisme run` may be killed, and its program may be a shell that has started another one. So the supervisor is a process of its
 //! own, which ends the program when `chisme run` has ended. It forwards signals to the program. When a signal has ended the
 //! program, the supervisor ends what the program has left behind. If the supervisor itself is killed, `chisme run` does that.
+//!
+//! | process group of | a service on a terminal | otherwise on Linux | otherwise on macOS |
+//! |---|---|---|---|
+//! | the supervisor | that of `chisme run` | its own | its own |
+//! | the program | that of `chisme run` | its own | that of the supervisor |
 
 use std::io::stdin;
 use std::os::unix::process::CommandExt;
@@ -126,11 +131,13 @@ pub(crate) fn supervise(
     spawn(move || forward(received, program, kind, parent));
     let status = wait_for(program);
     HAS_ENDED.store(true, Ordering::Relaxed);
+    // The program may have started a process group of its own.
+    let groups = Vec::from_iter(process_group().into_iter().chain([program]));
     let was_signalled = status > SIGNAL_EXIT_BASE;
     let was_ended = was_signalled || IS_ENDING.load(Ordering::Relaxed);
-    let is_in_background = !was_ended && !orphans.running(process_group()).is_empty();
+    let is_in_background = !was_ended && !orphans.running(&groups).is_empty();
     if was_ended || kind == Program::Leader {
-        orphans.terminate(process_group(), kind.kill_timeout());
+        orphans.terminate(&groups, kind.kill_timeout());
     }
     if is_in_background {
         complain(
@@ -167,15 +174,17 @@ fn forward(
     kind: Program,
     parent: Option<Pid>,
 ) {
+    let shares_terminal = parent == process_group();
     for origin in received.forever() {
         let Some(signal) = FORWARDED_SIGNALS.into_iter().find(|one| one.as_raw() == origin.signal)
         else {
             continue;
         };
         let is_orphan = getppid() != parent;
+        // The program gets Ctrl-C from the terminal itself.
+        let is_typed = shares_terminal && os::is_from_terminal(&origin);
         // Others may signal the whole group, but the service has to drain before the program hears of it.
-        let sender = origin.process.and_then(|sender| Pid::from_raw(sender.pid));
-        if !is_orphan && sender != parent {
+        if !is_orphan && (is_typed || !os::may_be_from(&origin, parent)) {
             continue;
         }
         if TERMINATING_SIGNALS.contains(&signal) {

@@ -42,7 +42,7 @@ struct Socket {
     udp: UdpSocket,
     /// Reads and sets the local address of each datagram. None if the system refuses that, as Wine does for IPv4 sockets.
     /// Then a host with several addresses may answer from another one than it was asked at.
-    messages: Option<UdpSocketState>,
+    ancillary: Option<UdpSocketState>,
     local: SocketAddr,
     /// Whether this IPv6 socket also sends and receives IPv4.
     dual_stack: bool,
@@ -181,11 +181,15 @@ impl Socket {
         raw.set_nonblocking(true)?;
         raw.bind(&addr.into())?;
         let udp = UdpSocket::from_std(raw.into())?;
-        let messages = UdpSocketState::new((&udp).into()).ok();
+        let ancillary = match UdpSocketState::new((&udp).into()) {
+            Ok(ancillary) => Some(ancillary),
+            Err(error) if os::lacks_ancillary_data(&error) => None,
+            Err(error) => return Err(error),
+        };
         // quinn-udp has just forbidden them.
         os::allow_fragments(&SockRef::from(&udp));
         let local = udp.local_addr()?;
-        Ok(Self { udp, messages, local, dual_stack })
+        Ok(Self { udp, ancillary, local, dual_stack })
     }
 
     fn send(&self, contents: &[u8], to: SocketAddr, src_ip: Option<IpAddr>) -> bool {
@@ -196,11 +200,11 @@ impl Socket {
             to => to,
         };
         // Call the kernel directly: tokio would first wait until the socket is writable.
-        let Some(messages) = &self.messages else {
+        let Some(ancillary) = &self.ancillary else {
             return SockRef::from(&self.udp).send_to(contents, &destination.into()).is_ok();
         };
         let datagram = Transmit { destination, ecn: None, contents, segment_size: None, src_ip };
-        messages.try_send((&self.udp).into(), &datagram).is_ok()
+        ancillary.try_send((&self.udp).into(), &datagram).is_ok()
     }
 
     /// Also returns the address of this host to which the datagrams were sent, if it may have several.
@@ -225,14 +229,14 @@ impl Socket {
 
     fn try_read(&self, buffer: &mut [u8]) -> io::Result<RecvMeta> {
         let mut found = RecvMeta::default();
-        let Some(messages) = &self.messages else {
+        let Some(ancillary) = &self.ancillary else {
             (found.len, found.addr) = self.udp.try_recv_from(buffer)?;
             found.stride = found.len;
             return Ok(found);
         };
         self.udp.try_io(Interest::READABLE, || {
             let mut buffers = [IoSliceMut::new(buffer)];
-            messages.recv((&self.udp).into(), &mut buffers, std::slice::from_mut(&mut found))
+            ancillary.recv((&self.udp).into(), &mut buffers, std::slice::from_mut(&mut found))
         })?;
         Ok(found)
     }

@@ -26,6 +26,7 @@ use crate::client::notice::notice;
 use crate::config::flags::{RunArgs, Target};
 use crate::config::secret_variables;
 use crate::process::orphans::Orphans;
+use crate::process::os;
 use crate::process::pid1::wait_for;
 use crate::process::supervisor::{
     FORWARDED_SIGNALS, LEADER_KILL_TIMEOUT, Program, SIGNAL_EXIT_BASE, TERMINATING_SIGNALS,
@@ -106,7 +107,7 @@ impl Runner<'_> {
         };
         self.deregister().await;
         if status > SIGNAL_EXIT_BASE {
-            self.orphans.terminate(group, Program::Service.kill_timeout());
+            self.orphans.terminate(&[group], Program::Service.kill_timeout());
         }
         Ok(status)
     }
@@ -148,21 +149,21 @@ impl Runner<'_> {
         let term = tokio::select! {
             status = &mut exit => Term::Finished(status),
             () = self.attend(supervisor, self.args.stop_timeout) => {
-                _ = kill_process(supervisor, Signal::KILL);
+                os::kill_supervisor(supervisor);
                 Term::Finished(exit.await)
             }
             why = candidacy.deposed() => {
                 _ = kill_process(supervisor, Signal::TERM);
                 if timeout(LEADER_KILL_TIMEOUT, &mut exit).await.is_err() {
-                    _ = kill_process(supervisor, Signal::KILL);
+                    os::kill_supervisor(supervisor);
                     exit.await;
                 }
-                self.orphans.terminate(group, Duration::ZERO);
+                self.orphans.terminate(&[group], Duration::ZERO);
                 notice(&format!("this node no longer leads, and has stopped the program: {why}"));
                 Term::Deposed
             }
         };
-        self.orphans.terminate(group, Duration::ZERO);
+        self.orphans.terminate(&[group], Duration::ZERO);
         Ok(term)
     }
 
@@ -205,7 +206,7 @@ impl Runner<'_> {
 }
 
 /// Starts the program below a supervisor, which ends it if this process is killed. Returns the supervisor and its process group.
-fn start_supervisor(kind: Program, program: &[String]) -> anyhow::Result<(Pid, Option<Pid>)> {
+fn start_supervisor(kind: Program, program: &[String]) -> anyhow::Result<(Pid, Pid)> {
     let mut supervisor = this_program()?;
     secret_variables::remove_secrets(&mut supervisor);
     supervisor.args(["guard", &std::process::id().to_string()]).args(kind.flags());
@@ -217,7 +218,7 @@ fn start_supervisor(kind: Program, program: &[String]) -> anyhow::Result<(Pid, O
     }
     let supervisor = supervisor.spawn().context("cannot start a process")?;
     let id = Pid::from_raw(supervisor.id().cast_signed()).context("the process has no id")?;
-    Ok((id, Some(if shares_group { getpid() } else { id })))
+    Ok((id, if shares_group { getpid() } else { id }))
 }
 
 /// Passes signals on to the program, until one asks it to end. Returns that one.
@@ -257,8 +258,8 @@ fn listen(kind: Program) -> anyhow::Result<mpsc::Receiver<Signal>> {
     let has_terminal = kind.shares_terminal(Some(getpid()));
     std::thread::spawn(move || {
         for origin in received.forever() {
-            // Ctrl-C has no sender. The terminal sends it to the program as well, if that is in the foreground.
-            if origin.process.is_none() && has_terminal {
+            // The terminal sends Ctrl-C to the program as well, if that is in the foreground.
+            if has_terminal && os::is_from_terminal(&origin) {
                 continue;
             }
             if let Some(signal) =

@@ -9,9 +9,10 @@ use std::{fs, io};
 
 use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
 use rustix::process::{
-    DumpableBehavior, Pid, PidfdFlags, Signal, getpid, pidfd_open, set_child_subreaper,
-    set_dumpable_behavior, set_parent_process_death_signal,
+    DumpableBehavior, Pid, PidfdFlags, Signal, getpid, kill_process, pidfd_open,
+    set_child_subreaper, set_dumpable_behavior, set_parent_process_death_signal,
 };
+use signal_hook::low_level::siginfo::Origin;
 use socket2::SockRef;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
@@ -71,13 +72,28 @@ pub(crate) fn set_program_group(program: &mut Command) {
     program.process_group(0);
 }
 
+/// Kills the supervisor of a leader. The kernel then kills its program.
+pub(crate) fn kill_supervisor(supervisor: Pid) {
+    _ = kill_process(supervisor, Signal::KILL);
+}
+
+/// Returns whether the terminal has sent a signal, as for Ctrl-C. Such a signal has no sending process.
+pub(crate) fn is_from_terminal(signal: &Origin) -> bool {
+    signal.process.is_none()
+}
+
+/// Returns whether `sender` has sent a signal.
+pub(crate) fn may_be_from(signal: &Origin, sender: Option<Pid>) -> bool {
+    signal.process.and_then(|process| Pid::from_raw(process.pid)) == sender
+}
+
 /// Makes this process the parent of all descendants that lose theirs.
 pub(crate) fn adopt_orphans() -> io::Result<()> {
     Ok(set_child_subreaper(Some(getpid()))?)
 }
 
 /// Returns the children of this process, which include the adopted orphans of any process group.
-pub(crate) fn orphans(_group: Option<Pid>) -> Vec<Pid> {
+pub(crate) fn orphans(_groups: &[Pid]) -> Vec<Pid> {
     let mut children = Vec::new();
     for task in fs::read_dir("/proc/self/task").into_iter().flatten().flatten() {
         let list = fs::read_to_string(task.path().join("children")).unwrap_or_default();

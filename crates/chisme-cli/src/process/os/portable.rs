@@ -1,14 +1,18 @@
 //! Process control with POSIX alone, for macOS. Where Linux has a notification, this module or its caller polls.
 
 use std::io::{self, ErrorKind};
+use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
+use chisme_terminal::complain;
 use rustix::process::{
-    Pid, Resource, Rlimit, Signal, getpgrp, getpid, getppid, kill_process, setrlimit,
+    Pid, Resource, Rlimit, Signal, getpgrp, getpid, getppid, kill_process, kill_process_group,
+    setrlimit,
 };
+use signal_hook::low_level::siginfo::Origin;
 use socket2::SockRef;
 
 /// How often a process checks whether its parent still runs.
@@ -46,30 +50,42 @@ pub(crate) fn signal_on_parent_exit(signal: Signal) -> io::Result<()> {
 /// Leaves the program in the process group of its supervisor, where [`orphans`] finds it if the supervisor is killed.
 pub(crate) fn set_program_group(_program: &mut Command) {}
 
+/// Kills the supervisor of a leader with its process group, and its program, which may have started a group of its own.
+pub(crate) fn kill_supervisor(supervisor: Pid) {
+    for process in processes() {
+        if process.parent == supervisor {
+            _ = kill_process_group(process.id, Signal::KILL);
+        }
+    }
+    _ = kill_process_group(supervisor, Signal::KILL);
+}
+
+/// Returns whether the terminal may have sent a signal. macOS names the terminal emulator as the sender of Ctrl-C, so
+/// `kill -INT` looks the same.
+pub(crate) fn is_from_terminal(signal: &Origin) -> bool {
+    [Signal::INT.as_raw(), Signal::QUIT.as_raw()].contains(&signal.signal)
+}
+
+/// Not available: macOS keeps one sender for all pending signals of a process.
+pub(crate) fn may_be_from(_signal: &Origin, _sender: Option<Pid>) -> bool {
+    true
+}
+
 /// Not available: process 1 adopts all orphans.
 pub(crate) fn adopt_orphans() -> io::Result<()> {
     Ok(())
 }
 
-/// Returns the running processes in `group` that have lost their parent, apart from this process.
+/// Returns the running processes in `groups` that have lost their parent, apart from this process.
 ///
-/// The group may also contain the other commands of a shell pipeline, but those have a parent.
-pub(crate) fn orphans(group: Option<Pid>) -> Vec<Pid> {
-    let Some(group) = group else { return Vec::new() };
-    let columns = ["-o", "pid=", "-o", "ppid=", "-o", "pgid=", "-o", "state="];
-    let Ok(table) = Command::new("/bin/ps").arg("-A").args(columns).output() else {
-        return Vec::new();
-    };
+/// A group may also contain the other commands of a shell pipeline, but those have a parent.
+pub(crate) fn orphans(groups: &[Pid]) -> Vec<Pid> {
     let mut orphans = Vec::new();
-    for line in String::from_utf8_lossy(&table.stdout).lines() {
-        let fields: Vec<&str> = line.split_whitespace().collect();
-        let [id, "1", its_group, state] = fields[..] else { continue };
-        let is_zombie = state.starts_with('Z');
-        if parse_pid(its_group) == Some(group) && !is_zombie {
-            orphans.extend(parse_pid(id));
+    for process in processes() {
+        if process.parent.is_init() && groups.contains(&process.group) && process.id != getpid() {
+            orphans.push(process.id);
         }
     }
-    orphans.retain(|orphan| *orphan != getpid());
     orphans
 }
 
@@ -107,6 +123,34 @@ pub(crate) fn limit_unsent_bytes(_listener: &SockRef<'_>, _bytes: u32) {}
 /// Not available: an error message cannot point to the agent of another user.
 pub(crate) fn unix_socket_table() -> String {
     String::new()
+}
+
+struct Process {
+    id: Pid,
+    parent: Pid,
+    group: Pid,
+}
+
+/// Returns the processes of this host, apart from zombies.
+fn processes() -> Vec<Process> {
+    let columns = ["-o", "pid=", "-o", "ppid=", "-o", "pgid=", "-o", "state="];
+    // A group of its own keeps Ctrl-C away from `ps`.
+    match Command::new("/bin/ps").arg("-A").args(columns).process_group(0).output() {
+        Ok(table) => String::from_utf8_lossy(&table.stdout).lines().filter_map(parse_row).collect(),
+        Err(error) => {
+            complain(&format!("cannot run /bin/ps to find the processes of the program: {error}"));
+            Vec::new()
+        }
+    }
+}
+
+fn parse_row(row: &str) -> Option<Process> {
+    let fields: Vec<&str> = row.split_whitespace().collect();
+    let [id, parent, group, state] = fields[..] else { return None };
+    if state.starts_with('Z') {
+        return None;
+    }
+    Some(Process { id: parse_pid(id)?, parent: parse_pid(parent)?, group: parse_pid(group)? })
 }
 
 fn parse_pid(text: &str) -> Option<Pid> {

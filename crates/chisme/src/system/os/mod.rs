@@ -29,7 +29,8 @@ use windows as family;
 #[cfg(feature = "dns")]
 pub(crate) use family::resolv_conf;
 pub(crate) use family::{
-    PORT_UNREACHABLE, allow_rebinding, concerns_one_datagram, host_name, shutdown_signal,
+    PORT_UNREACHABLE, allow_rebinding, concerns_one_datagram, host_name, lacks_ancillary_data,
+    shutdown_signal,
 };
 pub(crate) use kernel::{
     AddressNotifications, IcmpErrors, KernelTimer, allow_fragments, can_call_system_resolver,

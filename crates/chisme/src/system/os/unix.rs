@@ -18,6 +18,11 @@ pub(crate) fn concerns_one_datagram(error: &io::Error) -> bool {
     )
 }
 
+/// Returns whether this error of quinn-udp's socket setup leaves a socket that works without ancillary data.
+pub(crate) fn lacks_ancillary_data(_error: &io::Error) -> bool {
+    false
+}
+
 /// Lets a TCP listener bind a port that connections of an earlier process still occupy.
 pub(crate) fn allow_rebinding(listener: &Socket) -> io::Result<()> {
     listener.set_reuse_address(true)

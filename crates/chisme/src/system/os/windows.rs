@@ -12,6 +12,8 @@ pub(crate) const PORT_UNREACHABLE: ErrorKind = ErrorKind::ConnectionReset;
 /// The datagram was longer than the buffer, and is gone.
 const WSAEMSGSIZE: i32 = 10_040;
 
+const WSAEOPNOTSUPP: i32 = 10_045;
+
 /// A router has reported that the TTL of an earlier datagram expired.
 const WSAENETRESET: i32 = 10_052;
 
@@ -25,6 +27,12 @@ pub(crate) fn concerns_one_datagram(error: &io::Error) -> bool {
         error.kind(),
         ConnectionRefused | ConnectionReset | HostUnreachable | NetworkUnreachable
     )
+}
+
+/// Returns whether this error of quinn-udp's socket setup leaves a socket that works without ancillary data. Wine refuses
+/// a query that quinn-udp makes of IPv4 sockets.
+pub(crate) fn lacks_ancillary_data(error: &io::Error) -> bool {
+    error.raw_os_error() == Some(WSAEOPNOTSUPP)
 }
 
 /// Windows allows rebinding by default. Its `SO_REUSEADDR` would let two processes listen on one port.
