@@ -3,7 +3,7 @@
 use std::io::{self, ErrorKind};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::thread;
 use std::time::Duration;
 
@@ -133,15 +133,24 @@ struct Process {
 
 /// Returns the processes of this host, apart from zombies.
 fn processes() -> Vec<Process> {
-    let columns = ["-o", "pid=", "-o", "ppid=", "-o", "pgid=", "-o", "state="];
-    // A group of its own keeps Ctrl-C away from `ps`.
-    match Command::new("/bin/ps").arg("-A").args(columns).process_group(0).output() {
-        Ok(table) => String::from_utf8_lossy(&table.stdout).lines().filter_map(parse_row).collect(),
+    match run_ps() {
+        Ok(table) => table.lines().filter_map(parse_row).collect(),
         Err(error) => {
             complain(&format!("cannot run /bin/ps to find the processes of the program: {error}"));
             Vec::new()
         }
     }
+}
+
+fn run_ps() -> io::Result<String> {
+    let mut ps = Command::new("/bin/ps");
+    ps.args(["-A", "-o", "pid=", "-o", "ppid=", "-o", "pgid=", "-o", "state="]);
+    // A group of its own keeps Ctrl-C away from `ps`.
+    let mut ps = ps.process_group(0).stdout(Stdio::piped()).spawn()?;
+    let table = io::read_to_string(ps.stdout.take().expect("it is piped"));
+    // The thread that waits for the supervisor may have reaped `ps` already.
+    _ = ps.wait();
+    table
 }
 
 fn parse_row(row: &str) -> Option<Process> {
