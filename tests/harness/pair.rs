@@ -6,6 +6,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use super::cli::chisme_json;
+use super::wait::until_some;
 use super::{Agent, Loopback, Spec, chisme, until};
 
 /// Two agents that see each other, each with its own runtime directory.
@@ -47,7 +48,11 @@ impl Pair {
     }
 
     pub(crate) fn instances(&self, agent: usize) -> Vec<String> {
-        let run = chisme(self.dir(agent), &["instances", "billing", "--json"]);
+        // Just after its join, an agent refuses to say that a service has no instances.
+        let run = until_some("the agent knows its cluster", || {
+            let run = chisme(self.dir(agent), &["instances", "billing", "--json"]);
+            (!run.stderr.contains("does not know all services")).then_some(run)
+        });
         let rows: Value = serde_json::from_str(&run.stdout).expect("JSON");
         let rows = rows.as_array().expect("a list").clone();
         assert_eq!(run.status, Some(i32::from(rows.is_empty())), "{run}");
