@@ -45,7 +45,7 @@ set_cookie() {
 # apply MANIFEST: only the images differ from the shipped file. A web server of busybox stands for the service of sidecar.yaml.
 apply() {
     local server='touch /tmp/healthz; trap exit TERM; httpd -f -p 9002 -h /tmp \& wait'
-    sed -e 's|image: chisme$|image: chisme:test|' \
+    sed -e 's|image: chisme$|image: chisme:test|' -e 's|image: traefik:.*|image: traefik:test|' \
         -e "s|^\( *\)image: .*/billing$|\1image: busybox:local\n\1args: [sh, -c, \"$server\"]|" "$manifests/$1" |
         kubectl apply --filename - >/dev/null
 }

@@ -1,11 +1,11 @@
-# A cluster of agents that find each other by the headless service `chisme`. First make the cookie:
+# A cluster of agents that discover each other through the headless Service `chisme`. First create the cookie:
 #   chisme cookie --output cookie && kubectl create secret generic chisme --from-file=cookie
 apiVersion: v1
 kind: Service
 metadata:
   name: chisme
 spec:
-  clusterIP: None # the name stands for the pods themselves
+  clusterIP: None # headless: the name resolves to the pod addresses
   publishNotReadyAddresses: true # pods must find each other before they are ready
   selector: { app: chisme }
   ports:
@@ -36,13 +36,13 @@ spec:
             - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             - { name: CHISME_NAME, value: "$(POD_NAME)@chisme.svc" }
             - { name: POD_NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
-            # Pod addresses are reused. With a name of its own, the cluster does not merge with another one.
+            # Pod addresses are reused. A unique cluster name keeps this cluster from merging with another.
             - { name: CHISME_CLUSTER, value: "chisme.$(POD_NAMESPACE)" }
             - { name: CHISME_COOKIE_FILE, value: /etc/chisme-cookie/cookie }
             # A pod that cannot join stays unready, so a rollout stops instead of splitting the cluster.
             - { name: CHISME_REQUIRE_SEEDS, value: "true" }
             - { name: CHISME_CONNECT, value: chisme }
-            # All addresses, of both families.
+            # All IPv4 and IPv6 addresses.
             - name: CHISME_HTTP
               value: "[::]:4780"
           ports:

@@ -1,6 +1,6 @@
-# A service in any language, with an agent beside it in each pod. `billing` stands for yours.
-# The agent registers the service while its check succeeds. The service finds others at http://127.0.0.1:4780/v1/instances/NAME
-# The cookie is made as for agents.yaml.
+# A service in any language, with an agent as a sidecar in each pod. Replace `billing` with your service.
+# The agent registers the service while its health check passes. The service discovers others at http://127.0.0.1:4780/v1/instances/NAME
+# Create the cookie as shown in agents.yaml.
 apiVersion: v1
 kind: Service
 metadata:
@@ -23,6 +23,8 @@ data:
     name = "billing"
     port = 9002
     check = { target = "http://127.0.0.1:9002/healthz" }
+    # The route for traefik.yaml.
+    tags = ["traefik.enable=true", "traefik.http.routers.billing.rule=Host(`billing.example.com`)"]
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -42,19 +44,19 @@ spec:
       initContainers:
         - name: chisme
           image: chisme
-          restartPolicy: Always # it starts before the service, and ends after it
+          restartPolicy: Always # a native sidecar: starts before the service, and stops after it
           args: [agent, --config, /etc/chisme/agent.toml]
           env:
             - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             - { name: CHISME_NAME, value: "$(POD_NAME)@billing.svc" }
             - { name: POD_NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
-            # Pod addresses are reused. With a name of its own, the cluster does not merge with another one.
+            # Pod addresses are reused. A unique cluster name keeps this cluster from merging with another.
             - { name: CHISME_CLUSTER, value: "billing.$(POD_NAMESPACE)" }
             - { name: CHISME_COOKIE_FILE, value: /etc/chisme-cookie/cookie }
             # A pod that cannot join stays unready, so a rollout stops instead of splitting the cluster.
             - { name: CHISME_REQUIRE_SEEDS, value: "true" }
             - { name: CHISME_CONNECT, value: billing-cluster }
-            # All addresses, of both families.
+            # All IPv4 and IPv6 addresses.
             - name: CHISME_HTTP
               value: "[::]:4780"
           ports:
@@ -63,8 +65,8 @@ spec:
             - { name: http, protocol: TCP, containerPort: 4780 }
           startupProbe: { httpGet: { path: /ready, port: http }, periodSeconds: 1, failureThreshold: 300 }
           livenessProbe: { httpGet: { path: /v1/health, port: http } }
-          # Kubernetes runs the hooks of all containers first, and stops the service afterwards. Meanwhile the others learn
-          # that it takes no new requests.
+          # Kubernetes runs the preStop hooks of all containers before it stops the service. Meanwhile the other nodes learn
+          # that the service is draining.
           lifecycle: { preStop: { exec: { command: [/chisme, services, drain, billing, --until-restart] } } }
           resources: { requests: { cpu: 10m, memory: 16Mi }, limits: { memory: 128Mi } }
           securityContext:

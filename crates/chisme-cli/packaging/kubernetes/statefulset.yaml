@@ -1,10 +1,10 @@
-# Agents whose names stay the same: chisme-0@chisme.svc, chisme-1@chisme.svc and so on. The cookie is made as for agents.yaml.
+# Agents with stable names: chisme-0@chisme.svc, chisme-1@chisme.svc and so on. Create the cookie as shown in agents.yaml.
 apiVersion: v1
 kind: Service
 metadata:
   name: chisme
 spec:
-  clusterIP: None # the name stands for the pods themselves
+  clusterIP: None # headless: the name resolves to the pod addresses
   publishNotReadyAddresses: true # pods must find each other before they are ready
   selector: { app: chisme }
   ports:
@@ -35,13 +35,13 @@ spec:
             - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             - { name: CHISME_NAME, value: "$(POD_NAME)@chisme.svc" }
             - { name: POD_NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
-            # Pod addresses are reused. With a name of its own, the cluster does not merge with another one.
+            # Pod addresses are reused. A unique cluster name keeps this cluster from merging with another.
             - { name: CHISME_CLUSTER, value: "chisme.$(POD_NAMESPACE)" }
             - { name: CHISME_COOKIE_FILE, value: /etc/chisme-cookie/cookie }
             # A pod that cannot join stays unready, so a rollout stops instead of splitting the cluster.
             - { name: CHISME_REQUIRE_SEEDS, value: "true" }
             - { name: CHISME_CONNECT, value: chisme }
-            # All addresses, of both families.
+            # All IPv4 and IPv6 addresses.
             - name: CHISME_HTTP
               value: "[::]:4780"
           ports:

@@ -1,0 +1,70 @@
+# Traefik in front of the service of sidecar.yaml. Its agent joins the same cluster, and serves the Consul API inside the pod.
+apiVersion: v1
+kind: Service
+metadata:
+  name: traefik
+spec:
+  type: LoadBalancer
+  selector: { app: traefik }
+  ports: [{ name: web, port: 80, targetPort: web }]
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: traefik
+spec:
+  replicas: 2
+  selector:
+    matchLabels: { app: traefik }
+  template:
+    metadata:
+      labels: { app: traefik }
+    spec:
+      automountServiceAccountToken: false # Traefik does not need the Kubernetes API
+      securityContext: { runAsNonRoot: true, runAsUser: 65532, fsGroup: 65532, seccompProfile: { type: RuntimeDefault } }
+      initContainers:
+        - name: chisme
+          image: chisme
+          restartPolicy: Always # a sidecar: Traefik starts when the agent has joined
+          args: [agent]
+          env:
+            - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
+            - { name: CHISME_NAME, value: "$(POD_NAME)@traefik.svc" }
+            - { name: POD_NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
+            # These two must match sidecar.yaml.
+            - { name: CHISME_CLUSTER, value: "billing.$(POD_NAMESPACE)" }
+            - { name: CHISME_CONNECT, value: billing-cluster }
+            - { name: CHISME_COOKIE_FILE, value: /etc/chisme-cookie/cookie }
+            - { name: CHISME_REQUIRE_SEEDS, value: "true" }
+            - name: CHISME_HTTP
+              value: "[::]:4780"
+          ports:
+            - { name: gossip, protocol: UDP, containerPort: 4747 }
+            - { name: lifelines, protocol: TCP, containerPort: 4747 }
+            - { name: http, protocol: TCP, containerPort: 4780 }
+          startupProbe: { httpGet: { path: /ready, port: http }, periodSeconds: 1, failureThreshold: 300 }
+          livenessProbe: { httpGet: { path: /v1/health, port: http } }
+          resources: { requests: { cpu: 10m, memory: 16Mi }, limits: { memory: 128Mi } }
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
+          volumeMounts:
+            - { name: run, mountPath: /run/chisme }
+            - { name: cookie, mountPath: /etc/chisme-cookie, readOnly: true }
+      containers:
+        - name: traefik
+          image: traefik:v3
+          args:
+            - --entrypoints.web.address=:8000
+            - --providers.consulcatalog.endpoint.address=127.0.0.1:4780
+            - --providers.consulcatalog.exposedbydefault=false
+            - --providers.consulcatalog.watch=true
+            - --ping=true
+          ports: [{ name: web, protocol: TCP, containerPort: 8000 }]
+          readinessProbe: { httpGet: { path: /ping, port: 8080 }, periodSeconds: 2 }
+          lifecycle: { preStop: { sleep: { seconds: 5 } } }
+          securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
+      volumes:
+        - { name: run, emptyDir: { medium: Memory } }
+        - { name: cookie, secret: { secretName: chisme, defaultMode: 288 } } # mode 0440
