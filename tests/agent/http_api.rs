@@ -122,7 +122,7 @@ fn address_is_read_only_unless_allowed() {
     let mut curl = Command::new("curl");
     let answer =
         Run::of(curl.args(["-s", "-H", "Host: evil.test", &format!("http://{addr}/v1/members")]));
-    assert!(answer.expect_success().contains("only requests to localhost"));
+    assert!(answer.expect_success().contains("must be localhost or an IP address"));
     sidecar(&read, 19046).expect("register: HTTP Error 403");
     assert!(n1.is_running() && n2.is_running());
 }

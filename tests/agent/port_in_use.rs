@@ -20,7 +20,7 @@ fn requested_port_in_use_is_an_error() {
     let run = with_cookie(&["--sname", "n1", "--bind", &loopback.at(1), "--connect", "none"]).run();
     assert!(!run.succeeded() && run.status.is_some(), "{run}");
     assert!(run.stderr.contains(&loopback.at(1)), "{run}");
-    assert!(run.stderr.contains("leave --bind out to take the next free one"), "{run}");
+    assert!(run.stderr.contains("omit --bind to use the next free port"), "{run}");
     assert_eq!(run.stdout, "", "{run}");
     let foreign = ["--sname", "n1", "--bind", "198.51.100.7:4747", "--connect", "none"];
     let run = with_cookie(&foreign).run();

@@ -78,12 +78,12 @@ fn sighup_refuses_half_a_file() {
     for (cut, lost) in [
         (lines[..3].concat(), "`encrypt`"),
         (lines[..2].concat(), "`cookie`"),
-        (lines.concat().replace("00\n", ""), "the end of its last line"),
+        (lines.concat().replace("00\n", ""), "its final newline"),
         (lines[2..].concat(), "`connect`"),
     ] {
         write(&path, &cut);
         agent.signal(Signal::HUP);
-        agent.expect_log(&["SIGHUP: nothing is changed", &format!("has lost {lost}")]);
+        agent.expect_log(&["SIGHUP: reload failed", &format!("no longer has {lost}")]);
     }
     let status = agent.status();
     assert_eq!((&status["keys"][0]["encrypts"], &status["seeds"][0]), (&true.into(), &().into()));
@@ -120,7 +120,7 @@ fn sighup_waits_until_the_file_is_written() {
         }
         Some(agent)
     });
-    agent.expect_log(&["the tags and services of the file are read anew"]);
+    agent.expect_log(&["reloaded the tags and services"]);
     assert_eq!(agent.run(&["tags", "list"]).expect_success(), "zone=b\n");
     assert!(agent.run(&["services"]).expect_success().contains("job"));
 }
@@ -148,7 +148,7 @@ fn sighup_does_not_return_to_the_cookie_before_a_rotation() {
     let new = seals();
     write(&path, &format!("accept_cookie_file = '{}'\n{lines}", further.display()));
     agent.signal(Signal::HUP);
-    agent.expect_log(&["the accepted cookies stay as they are"]);
+    agent.expect_log(&["keeping the accepted cookies"]);
     assert_eq!(seals(), new);
 }
 
@@ -202,6 +202,6 @@ fn sighup_applies_only_changes_of_file() {
 
     write(&format!("[tags]\nzone = 'c'\nlong = '{}'\n", "x".repeat(20_000)));
     pair.agents[0].signal(Signal::HUP);
-    pair.agents[0].expect_log(&["SIGHUP: nothing is changed", "tags"]);
+    pair.agents[0].expect_log(&["SIGHUP: reload failed", "tags"]);
     assert_eq!(pair.seen()["tags"]["zone"], "b");
 }

@@ -69,7 +69,7 @@ fn foreign_directory_blocks_neither_agent_nor_commands() {
     let traps = ["tmp/chisme-0", "tmp/chisme-0-00"]
         .map(|dir| agent_of_another_user("trap", &host.path(dir)));
     let nobody = host.status();
-    assert!(nobody.status == Some(1) && nobody.stderr.contains("no agent runs here"), "{nobody}");
+    assert!(nobody.status == Some(1) && nobody.stderr.contains("no agent is running"), "{nobody}");
 
     let _agent = host.start_agent();
     // The traps run as root. Unlike another user, they would create a directory of root in place of the one that goes.

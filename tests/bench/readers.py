@@ -50,7 +50,7 @@ def start_agent(folder, number, config, *arguments):
     environment = dict(os.environ, CHISME_COOKIE="for measurements only", CHISME_RUNTIME_DIR=home)
     with open(home / "log", "w") as log:
         agent = subprocess.Popen(command, env=environment, stderr=log)
-    while " is ready at " not in (home / "log").read_text():
+    while " is listening on " not in (home / "log").read_text():
         assert agent.poll() is None, (home / "log").read_text()
         time.sleep(0.01)
     return agent
@@ -77,7 +77,7 @@ def renew_lease():
 def faults(log):
     """Returns how often a check has failed or a lease has expired."""
     text = log.read_text()
-    return text.count(" fails: ") + text.count(" has expired")
+    return text.count(" failed its health check: ") + text.count(" has expired")
 
 
 def figure(name, value):

@@ -2,9 +2,9 @@
 """Runs the simulator, and records the results in tests/figures/figures.toml.
 
     simulated.py scenarios JOB NAME...  each scenario with its own seeds; fails on a miss that is not a known miss
-    simulated.py baseline               chisme and foca alone under the same faults, for RESULTS.md
-    simulated.py presets                the cost and detection time of each preset, for CAPACITY.md
-    simulated.py capacity MEMBERS...    what a member costs in clusters of these sizes, for CAPACITY.md
+    simulated.py baseline               chisme and foca alone under the same faults, for benchmarks.md
+    simulated.py presets                the cost and detection time of each preset, for benchmarks.md
+    simulated.py capacity MEMBERS...    what a member costs in clusters of these sizes, for benchmarks.md
 
 From 1,000 members on, `capacity` also runs crowd.sh, which needs root. 5,000 and 10,000 take 1.5 hours and 15 GB.
 
@@ -27,7 +27,7 @@ ROOT = Path(__file__).resolve().parents[2]
 # From this size on, a simulation takes minutes, so each figure comes from one run.
 LARGE = 1000
 
-# The scenarios that RESULTS.md compares with foca alone.
+# The scenarios that benchmarks.md compares with foca alone.
 COMPARED = """
     address-reuse auth-hostile clock-step-back crash-one flipflop-ingress lifeguard-detection loss80 majorities-ring
     pause-one-wakes port-unreachable restart-new-address rolling-restart scale-down split-half-heal split-three-ways
@@ -201,7 +201,7 @@ def parameter_sweep(result):
     return figures
 
 
-# The scenarios that have a table of their own in RESULTS.md.
+# The scenarios that have a table of their own in benchmarks.md.
 TABLES = {"pause-ladder": pause_ladder, "parameter-sweep": parameter_sweep}
 
 

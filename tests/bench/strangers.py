@@ -25,7 +25,7 @@ CHISME = os.environ.get("CHISME", str(pathlib.Path(__file__).parents[2] / "targe
 
 
 def key_id(info):
-    """Returns the id of a key as PROTOCOL.md derives it, for the cluster `default`."""
+    """Returns the id of a key as protocol.md derives it, for the cluster `default`."""
     secret = hmac.new(bytes(32), bytes.fromhex(COOKIE), hashlib.sha256).digest()
     first = hmac.new(secret, info + b"default\x01", hashlib.sha256).digest()
     return hmac.new(secret, first + info + b"default\x02", hashlib.sha256).digest()[:4]

@@ -116,7 +116,7 @@ fn expect_stop_without_a_majority(in_child: &str) {
     for other in (0..3).filter(|other| *other != leader) {
         election.agents[other].crash();
     }
-    election.commands[leader].expect("no longer leads");
+    election.commands[leader].expect("lost leadership");
     assert!(!election.is_program_running());
     until("nobody is shown as the leader", || {
         chisme_json(election.agents[leader].dir(), &["leaders", "--json"])[0]["leader"].is_null()
@@ -134,6 +134,9 @@ fn command_ends_with_the_status_of_its_program() {
     assert_eq!(run.status, Some(7), "{run}");
     until("it has resigned", || agent.run(&["leaders", "--json"]).stdout.trim() == "[]");
     agent.run(&["run", "--leader", "job", "--", "true"]).expect_refused(&["--max-candidates"]);
+    let no_job = agent.run(&["run", "--max-candidates", "1", "--", "true"]);
+    no_job.expect_refused(&["--leader"]);
+    assert!(!no_job.stderr.contains("--service"), "{no_job}");
 }
 
 /// Only on Linux can `chisme run` end a child that has left the process group.

@@ -89,7 +89,7 @@ fn invalid_seeds_and_addresses_are_rejected() {
 fn check_refuses_what_the_agent_refuses() {
     let dir = TempDir::new().expect("a directory");
     for (more, quotes) in [
-        (&["--bind", "127.0.0.1:4746"][..], "--bind: this port must stay closed"),
+        (&["--bind", "127.0.0.1:4746"][..], "--bind): this port must stay closed"),
         (&["--allow", "::ffff:10.0.0.0/104"], "such as 10.0.0.0/8"),
         (&["--http", "127.0.0.1:4780", "--dns", "127.0.0.1:4780"], "--http and --dns"),
     ] {
@@ -163,7 +163,7 @@ fn new_cookie_file_is_private_and_works() {
         "nothing is overwritten"
     );
     let homeless = chisme(dir.path(), &["cookie"]);
-    homeless.expect_refused(&["/nonexistent does not exist: give --output FILE"]);
+    homeless.expect_refused(&["/nonexistent does not exist: use --output FILE"]);
 
     let loopback = Loopback::new();
     let agent = |name: &str, host| {

@@ -19,7 +19,7 @@ fn terminal_shows_members_services_and_events() {
     terminal.press(b"\x03");
     assert_eq!(terminal.expect_end(), Some(130));
     let mut terminal = Terminal::run(&command, &n1);
-    terminal.expect("q ends this");
+    terminal.expect("q to quit");
     terminal.press(b"q");
     assert_eq!(terminal.expect_end(), Some(0));
 }

@@ -35,7 +35,7 @@ fn agent_with_another_cookie_is_not_ready_and_says_why() {
         assert!(!is_ready, "{reason}");
         reason.contains("check the cookie")
     });
-    assert!(stranger.run(&["status"]).expect_success().contains("not ready    a node runs at"));
+    assert!(stranger.run(&["status"]).expect_success().contains("accepts TCP but does not answer"));
 }
 
 /// Otherwise one broken pod of a rollout would take the only working pod out of service.

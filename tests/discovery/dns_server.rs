@@ -21,16 +21,16 @@ fn wrong_dns_settings_are_rejected() {
     let taken = UdpSocket::bind(&at).expect("the address is ours");
     let run = spec.clone().args(&["--dns", &at]).run();
     assert_eq!(run.status, Some(1), "{run}");
-    assert!(run.stderr.contains(&format!("cannot bind {at}, asked for by --dns")), "{run}");
+    assert!(run.stderr.contains(&format!("cannot bind {at} (set by --dns)")), "{run}");
     drop(taken);
 
     let agent = spec.env("CHISME_DNS", &at).args(&["--dns-domain", "Consul."]).start_ready();
-    agent.expect_log(&["DNS answers for consul are at", &at]);
+    agent.expect_log(&["serving DNS for consul on", &at]);
     for name in ["shop/billing", "mail"] {
         chisme(agent.dir(), &["services", "register", name, "--port", "1"]).expect_success();
     }
     let table = agent.run(&["services"]).expect_success();
-    assert!(table.ends_with("\nDNS has shop/billing as shop-billing.\n"), "{table}");
+    assert!(table.ends_with("\nshop/billing is shop-billing in DNS.\n"), "{table}");
 }
 
 /// These tests tell instances apart by their loopback addresses.
@@ -176,8 +176,8 @@ mod linux {
                 }
             });
         }
-        let guide = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/README.md"));
-        let guide = guide.expect("it is there");
+        let guide = concat!(env!("CARGO_MANIFEST_DIR"), "/../chisme-book/src/how-to/proxies.md");
+        let guide = fs::read_to_string(guide).expect("it is there");
         let start = guide.find("resolvers chisme\n").expect("the recipe");
         let recipe = guide[start..].split("```").next().expect("its end");
         let recipe = recipe.replace("127.0.0.1:8600", &format!("{}:8600", place.ip(1)));

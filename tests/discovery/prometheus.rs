@@ -39,7 +39,7 @@ fn follow_agents(program: &Path, way: &str, arguments: &[&str]) -> Value {
     let mut agents = agents(&loopback, 5);
     put(&agents[1], "/v1/tags", &json!({ "zone": "eu-1" }));
 
-    let guide = concat!(env!("CARGO_MANIFEST_DIR"), "/README.md");
+    let guide = concat!(env!("CARGO_MANIFEST_DIR"), "/../chisme-book/src/how-to/prometheus.md");
     let guide = std::fs::read_to_string(guide).expect("the guide");
     let mut recipes = guide.split("```yaml\n").skip(1).filter_map(|text| text.split("```").next());
     let recipe = recipes.find(|text| text.contains(way)).expect("a recipe");

@@ -73,7 +73,7 @@ fn second_program_leaves_service_of_first() {
         n1.dir(),
         &["run", "--service", "web:19045", "--", "python3", "-m", "http.server", "0"],
     );
-    refused.expect("web is not registered: a program at port 19044");
+    refused.expect("web is not registered: web is already registered on this node, at port 19044");
     refused.signal(Signal::TERM);
     refused.expect_end();
     assert_eq!(status(), "running");

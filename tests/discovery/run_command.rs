@@ -356,7 +356,7 @@ mod linux {
         let dir = place.path().to_str().expect("text");
         let run = ["run", "--service", "web:80", "--", "sh", "-c", daemon, dir];
         let mut program = start(place.path(), &run);
-        program.expect("the program has gone to the background");
+        program.expect("the program has moved to the background");
         assert_eq!(program.expect_end(), Some(5));
     }
 }

@@ -91,7 +91,7 @@ fn agent_stays_in_reach_after_logout() {
     let _program = start(place.path(), &serve);
     until("it runs", || place.has(&["web running"]));
     fs::remove_dir_all(place.path()).expect("it is there");
-    agent.expect_log(&["the control socket was gone"]);
+    agent.expect_log(&["the control socket was deleted"]);
     // Longer than the lease of the service.
     whenever_until("the service is registered", secs(12), || place.has(&["web running"]));
 }

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A small member of a chisme cluster (protocol version 1), written from PROTOCOL.md.
+"""A small member of a chisme cluster (protocol version 1), written from protocol.md.
 
 It joins, answers all that a member has to answer, keeps a table of the members and
 probes them in a simple way. It reads records and messages, and requests those that it lacks.
@@ -570,7 +570,7 @@ class Transfers:
         published = owner.published
         if owner is self.node.me:
             if content_id.number > (published.version if content_id.kind == RECORD else published.last):
-                self.node.change_session()  # PROTOCOL.md, Records and messages, rule 6
+                self.node.change_session()  # protocol.md, Records and messages, rule 6
             return None
         if content_id.kind == RECORD and content_id.number > published.offered:
             published.offered, published.holder = content_id.number, peer.name
@@ -584,7 +584,7 @@ class Transfers:
             return
         published = owner.published
         is_newcomer = self.joined is None or time.monotonic() - self.joined < NEWCOMER
-        # PROTOCOL.md, Records and messages, rule 5. Once a message of the sender is delivered, gaps are filled instead.
+        # protocol.md, Records and messages, rule 5. Once a message of the sender is delivered, gaps are filled instead.
         if is_newcomer and published.next == 1 and content_id.number > 0:
             self.skip_to(owner, content_id.number + 1)
         published.checkpoint = max(published.checkpoint, content_id.number)

@@ -1,5 +1,5 @@
 //! A second implementation of the protocol in a cluster with real agents: `interop/member.py`,
-//! written from PROTOCOL.md without knowledge of the Rust code.
+//! written from protocol.md without knowledge of the Rust code.
 
 use std::process::Command;
 

@@ -63,7 +63,7 @@ fn debian_package_runs_with_its_own_settings() {
     let bind = loopback.at(1);
     let agent =
         Program::start(program().args(&words[1..]).args(["--bind", &bind, "--connect", "none"]));
-    agent.expect("is ready");
+    agent.expect("is listening on");
     let members = chisme(&dir.path().join("run"), &["members"]).expect_success();
     assert!(members.contains("node@"), "{members}");
 }

@@ -21,7 +21,7 @@ fn nodes_outside_of_allowed_networks_are_ignored() {
 
     let lost = Spec::named("n4").seeds(&[&loopback.at(1)]).bind(&loopback.at(4));
     let lost = lost.args(&["--allow", &only(9)]).start_ready();
-    lost.expect_log(&["allows only networks without its own address"]);
+    lost.expect_log(&["allowed networks exclude this node's own address"]);
     let reason = "outside of the networks that this node allows";
     until("it says why it is alone", || lost.run(&["status"]).stdout.contains(reason));
 }

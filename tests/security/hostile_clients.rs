@@ -100,7 +100,7 @@ fn check_that_a_frozen_agent_reads_late_does_not_fail() {
     target.agent.expect_log(&["the service web "]);
     let log = target.agent.log();
     let first = log.lines().find(|line| line.contains("the service web ")).expect("a result");
-    assert!(first.contains("the service web works"), "{log}");
+    assert!(first.contains("the service web is healthy"), "{log}");
 }
 
 #[test]

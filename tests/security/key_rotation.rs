@@ -45,16 +45,16 @@ fn earlier_cookie_opens_datagrams_until_it_is_revoked() {
     // Remove `accept_cookie_file`, because the new cookie is now the main one. The old cookie must
     // stay accepted.
     configure(1, "new", "");
-    let reloads = || first.log().matches("SIGHUP: the cookies are read anew").count();
+    let reloads = || first.log().matches("SIGHUP: reloaded the cookies").count();
     first.signal(Signal::HUP);
     until("the configuration is read again", || reloads() == 2);
     let listed = first.run(&["keys"]).expect_success();
-    let known = format!("{old}  2 of 3 members seal with it, 3 accept it (an earlier cookie file");
+    let known = format!("{old}  2 of 3 members send with it, 3 accept it (an earlier cookie file");
     assert!(listed.contains(&known), "{listed}");
     agents[1].run(&["ping", &first.name]).expect_success();
     first.run(&["ping", &agents[1].name]).expect_success();
 
-    let still_used = format!("n2@chisme.test still seals with key {old}");
+    let still_used = format!("n2@chisme.test still sends with key {old}");
     for (wrong, why) in [
         (old.as_str(), still_used.as_str()),
         ("00000000", "no member accepts key 00000000"),
@@ -64,7 +64,7 @@ fn earlier_cookie_opens_datagrams_until_it_is_revoked() {
     }
     let others = ["keys", "revoke", "--others", "--without-missing"];
     let refused = first.run(&others);
-    let why = "still seal with another one: n2@chisme.test n3@chisme.test";
+    let why = "still send with a different key: n2@chisme.test n3@chisme.test";
     assert!(refused.status == Some(1) && refused.stderr.contains(why), "{refused}");
     for host in [2, 3] {
         configure(host, "new", "");
@@ -90,7 +90,7 @@ fn earlier_cookie_opens_datagrams_until_it_is_revoked() {
     first.run(&others).expect_success();
     let rotate = ["keys", "rotate", "--cookie-file", &file("last"), "--without-missing"];
     let printed = first.run(&rotate).expect_success();
-    assert!(printed.contains("need the new cookie to come back: n3@chisme.test"), "{printed}");
+    assert!(printed.contains("need the new cookie to rejoin: n3@chisme.test"), "{printed}");
     let (last, _) = printed.split_once(':').expect("a key");
     assert!([&first, &second].iter().all(|agent| keys(agent).len() == 1));
     // An agent that rejected the old key before the others stopped using it would not understand them.
@@ -160,10 +160,10 @@ fn one_command_changes_the_cookie_of_all_agents() {
     let mut rotating = RotatingAgents::start();
     rotating.agents[2].leave();
     let printed = rotating.agents[0].run(&["keys", "rotate", "--without-missing"]).expect_success();
-    for step in ["accept the new key", "seal with the new key", "reject all other keys"] {
+    for step in ["accept the new key", "send with the new key", "reject all other keys"] {
         assert!(printed.contains(&format!("all 2 members {step}")), "{printed}");
     }
-    assert!(printed.contains("need the new cookie to come back: n3@chisme.test"), "{printed}");
+    assert!(printed.contains("need the new cookie to rejoin: n3@chisme.test"), "{printed}");
     let saved = |host| fs::read_to_string(rotating.file(host)).expect("it is there");
     assert!(saved(1) != "0d".repeat(32) && saved(1) == saved(2));
 
@@ -245,7 +245,7 @@ fn rotation_fails_if_a_restart_locks_a_member_out() {
         third.leave();
     });
     assert_eq!(failed.status, Some(1), "{failed}");
-    for part in ["seal with the new key; missing: n3", "locked out", "chisme keys revoke --others"]
+    for part in ["send with the new key; missing: n3", "locked out", "chisme keys revoke --others"]
     {
         assert!(failed.stderr.contains(part), "{failed}");
     }
@@ -288,7 +288,7 @@ fn revocation_fails_if_a_member_leaves_meanwhile() {
     let mut third = rotating.agents.remove(2);
     let revoke = ["keys", "revoke", "--others"];
     let failed = run_with_pause(&rotating.agents[0], &revoke, "\"only\"", || third.leave());
-    assert!(failed.status == Some(1) && failed.stderr.contains("confirmed it: n3"), "{failed}");
+    assert!(failed.status == Some(1) && failed.stderr.contains("revocation: n3"), "{failed}");
 }
 
 #[test]
@@ -336,7 +336,7 @@ fn agent_that_cannot_save_a_cookie_is_named() {
     // The third agent finds out only when it writes.
     fs::remove_dir_all(rotating.file(3).parent().expect("a folder")).expect("it is there");
     let rotated = extra.run(&["keys", "rotate", "--cookie-file", new]);
-    let unsaved = "cannot save the new cookie, and need it before they start again: n3@chisme.test n4@chisme.test\n";
+    let unsaved = "cannot save the new cookie, and need it before they restart: n3@chisme.test n4@chisme.test\n";
     assert!(rotated.succeeded() && rotated.stderr.contains(unsaved), "{rotated}");
     let saved = |host| fs::read_to_string(rotating.file(host)).expect("it is there");
     assert!((1..=2).all(|host| saved(host).trim_end() == cookie));
@@ -356,7 +356,7 @@ fn cookie_file_of_two_clusters_is_not_replaced() {
     };
     let (_one, other) = (start(1, "one"), start(2, "other"));
     let refused = chisme(dir.path(), &["keys", "rotate", "--node", "n1"]);
-    let why = "is also the cookie of n2@chisme.test in the cluster other";
+    let why = "is also the cookie file of n2@chisme.test in cluster other";
     refused.expect_refused(&[why]);
     assert_eq!(fs::read_to_string(&file).expect("it is there"), "0d".repeat(32));
     drop(other);
@@ -394,7 +394,7 @@ fn new_cookie_comes_from_the_standard_input() {
     Run::of(&mut shell).expect_success();
     assert_ne!(agent.status()["keys"][0]["key"], before);
     let refused = agent.run(&["keys", "rotate", "--cookie-file", "-"]);
-    assert!(refused.stderr.contains("cookie on the standard input"), "{refused}");
+    assert!(refused.stderr.contains("cookie on standard input"), "{refused}");
 }
 
 #[test]
@@ -454,7 +454,7 @@ mod linux {
         let before = saved();
         lost.freeze();
         let done = first.run(&["keys", "rotate", "--timeout", "1s", "--without-missing"]);
-        assert!(done.succeeded() && done.stderr.contains("going on without them"), "{done}");
+        assert!(done.succeeded() && done.stderr.contains("continuing without them"), "{done}");
         assert_ne!(saved(), before);
         lost.thaw();
     }

@@ -27,10 +27,13 @@ fn replay_uses_first_point_of_grid() {
     let grid = "\n[grid]\n\"nodes.count\" = [5, 7]\n";
     let place = ScenarioDir::with(&format!("{SPLIT}{grid}"));
     let run = place.sim(&["replay", "split", "--seed", "1"]);
-    assert!(run.status == Some(0) && run.stderr.contains("at nodes.count=5, the first"), "{run}");
+    assert!(
+        run.status == Some(0) && run.stderr.contains("first grid point, nodes.count=5:"),
+        "{run}"
+    );
     let run = place.sim(&["replay", "split", "--seed", "1", "--set", "nodes.count=7"]);
-    assert!(run.status == Some(0) && !run.stderr.contains("first point"), "{run}");
-    place.sim(&["run", "split", "split"]).expect_refused(&["two of these", "\"split\""]);
+    assert!(run.status == Some(0) && !run.stderr.contains("first grid point"), "{run}");
+    place.sim(&["run", "split", "split"]).expect_refused(&["two of the selected", "\"split\""]);
     let json = place.sim(&["run", "split", "--json"]).expect_success();
     let json: Value = serde_json::from_str(&json).expect("it is JSON");
     assert_eq!(json["interrupted"], false);

@@ -112,7 +112,7 @@ fn ambiguous_name_is_an_error_that_lists_the_paths() {
     own.sim("run x --dir my").expect_refused(&["\"x\"", "a/x, b/x"]);
     assert_eq!(own.ran("b/x --dir my"), ["x"]);
     assert_eq!(own.ran("y --dir my"), ["y"], "it is the path of the scenario at the top");
-    own.sim("run a b --dir my").expect_refused(&["two of these", "\"x\""]);
+    own.sim("run a b --dir my").expect_refused(&["two of the selected", "\"x\""]);
 }
 
 #[test]

@@ -1,5 +1,5 @@
-"""A service beside `chisme agent --http HOST:PORT --http-write true`: python3 sidecar.py HOST:PORT OWN_PORT
-It registers itself, follows the other instances, calls them, and deregisters itself on SIGTERM."""
+"""A service with the sidecar `chisme agent --http HOST:PORT --http-write true`: python3 sidecar.py HOST:PORT OWN_PORT
+It registers itself, watches the other instances, calls them, and deregisters itself on SIGTERM."""
 import atexit, http.client, http.server, json, random, signal, sys, threading, time
 from urllib.request import Request, urlopen
 
@@ -28,7 +28,7 @@ def repeat(task):
     while True:
         try:
             task()
-        except (OSError, http.client.HTTPException) as error:  # an agent or an instance refuses, or has just stopped
+        except (OSError, http.client.HTTPException) as error:  # the agent or an instance refused the request, or has just stopped
             print(f"{task.__name__}: {error}", file=sys.stderr)
         time.sleep(0.5)
 

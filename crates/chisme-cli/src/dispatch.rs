@@ -1,4 +1,4 @@
-//! Parses the command line, and calls the function of its command.
+//! Parses the command line and dispatches to the subcommand.
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -68,7 +68,7 @@ fn dispatch(command: Command, target: &Target, words: &[OsString]) -> anyhow::Re
             Ok(ExitCode::SUCCESS)
         }
         Command::Man { dir } => {
-            let problem = format!("cannot write manual pages to {}", dir.display());
+            let problem = format!("cannot write man pages to {}", dir.display());
             std::fs::create_dir_all(&dir).context(problem.clone())?;
             clap_mangen::generate_to(flags::definition(), &dir).context(problem)?;
             Ok(ExitCode::SUCCESS)

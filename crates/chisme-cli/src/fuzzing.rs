@@ -1,4 +1,4 @@
-//! An agent and a DNS server in this process, for the fuzz targets `api` and `dns`.
+//! An in-process agent and DNS server, for the fuzz targets `api` and `dns`.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,32 +1,32 @@
-//! The program `chisme`: an agent that runs in the foreground, client commands that query it, and a demo.
+//! The `chisme` binary: a foreground agent, client commands that query it, and a demo.
 //!
-//! The cluster protocol is in the library `chisme`.
+//! The cluster protocol is in the `chisme` library.
 
 // The modules, from the bottom up. Each imports only lower layers (`tests/architecture`).
 
-// Layer 1: what knows nothing of an agent.
+// Layer 1: modules that do not depend on the agent.
 mod api; // the JSON types that the agent and its clients share
 mod logging; // the log filter, and output that never blocks
 mod process; // signals, panics, the supervisor of `chisme run`, pid 1, systemd
 
-// Layer 2: where clients reach an agent.
+// Layer 2: the sockets that clients connect to.
 mod listener; // shares a socket fairly between client addresses
 mod runtime_dir; // the directory with the control sockets
 
-// Layer 3: what the user has asked for.
+// Layer 3: configuration.
 mod config; // flags, configuration file, settings, cookie, node name
 
-// Layer 4: what is built on a running node.
+// Layer 4: agent state on top of a running node.
 mod agent; // shared state, service registry, health checks, event log, reload
 
-// Layer 5: answers from its catalog.
+// Layer 5: DNS answers from the agent's catalog.
 mod dns; // the DNS server
 
 // Layer 6: the two ends of the HTTP API.
 mod client; // the connection to an agent, and the client commands
 mod http; // server, router, handlers, the Consul and Prometheus endpoints
 
-// Layer 7: what puts the parts together.
+// Layer 7: the commands that assemble the parts.
 mod daemon; // `chisme agent`: start-up, control socket, shutdown
 mod demo; // `chisme demo`
 #[doc(hidden)]

@@ -1,4 +1,5 @@
-//! The program `chisme`. All of it is in the library, so that fuzz targets can call it.
+//! The entry point of the `chisme` binary. The code is in the library, so that fuzz targets can
+//! call it.
 
 fn main() -> std::process::ExitCode {
     chisme_cli::main()

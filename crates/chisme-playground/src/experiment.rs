@@ -1,4 +1,4 @@
-//! An experiment, as the page describes it: a cluster, its faults, and the detectors to compare.
+//! The experiment that the page requests: a cluster, its faults, and the detectors to compare.
 
 use std::time::Duration;
 
@@ -59,7 +59,7 @@ pub(crate) struct Experiment {
 /// Why a request of the page is refused. The page shows the message.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RequestError {
-    #[error("there is nothing at {0}")]
+    #[error("not found: {0}")]
     UnknownPath(String),
     #[error(transparent)]
     Malformed(#[from] serde_json::Error),
@@ -69,15 +69,15 @@ pub(crate) enum RequestError {
     EndBeforeStart,
     #[error("a cluster has 3 to {MAX_NODES} nodes")]
     NodeCount,
-    #[error("at most {MAX_FAULTS} faults are possible")]
+    #[error("at most {MAX_FAULTS} faults are allowed")]
     TooManyFaults,
-    #[error("there is no detector")]
+    #[error("no detector is selected")]
     NoDetector,
-    #[error("there are too many detectors")]
+    #[error("too many detectors are selected")]
     TooManyDetectors,
-    #[error("there is no detector {0:?}")]
+    #[error("unknown detector {0:?}")]
     UnknownDetector(String),
-    #[error("there is no scenario {0:?} here: start `chisme-sim play` with its file")]
+    #[error("unknown scenario {0:?}: start `chisme-sim play` with its file")]
     UnknownScenario(String),
     #[error("random scenarios cannot be played")]
     RandomScenario,

@@ -1,4 +1,4 @@
-//! The history of simulated runs, as the page reads it. Times are in microseconds, and count as those of faults do.
+//! The history of simulated runs, as the page reads it. Times are in microseconds, from the same origin as fault times.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

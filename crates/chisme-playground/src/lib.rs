@@ -1,8 +1,8 @@
-//! The playground: a web page on which people break a simulated cluster by hand, and the engine behind the page.
+//! The playground: a web page for injecting faults into a simulated cluster, and the engine behind the page.
 //!
-//! The page sends an experiment, and gets its history from [`Playground::respond`]. This crate does not know how a
-//! request travels: `chisme-sim play` receives it by HTTP, and the [`single_file`] passes it to a WebAssembly module.
-//! A [`report`] is the same page with a history inside, and needs no engine.
+//! The page sends an experiment, and gets its history from [`Playground::respond`]. This crate is independent of the
+//! transport: `chisme-sim play` receives requests over HTTP, and the [`single_file`] passes them to a WebAssembly module.
+//! A [`report`] is the same page with an embedded history, and needs no engine.
 
 // The modules, from the bottom up. Each imports only lower layers (`tests/architecture`).
 

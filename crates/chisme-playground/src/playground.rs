@@ -69,7 +69,7 @@ pub struct Response {
 }
 
 impl Playground {
-    /// Creates a playground that offers the playable ones of these scenarios, by name.
+    /// Creates a playground that offers these scenarios by name, except those that the page cannot show.
     ///
     /// # Errors
     /// [`StartError`] if the page cannot show `start`.

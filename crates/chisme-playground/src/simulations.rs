@@ -304,12 +304,12 @@ mod tests {
             simulations.history(request).expect_err("it is impossible").to_string()
         };
         assert!(refused(|one| one.nodes = 1_000).contains("3 to 64"));
-        assert!(refused(|one| one.scenario = "../x".to_owned()).contains("no scenario"));
+        assert!(refused(|one| one.scenario = "../x".to_owned()).contains("unknown scenario"));
         assert!(refused(|one| one.detectors.clear()).contains("no detector"));
         assert!(refused(|one| one.detectors = vec!["foca".to_owned(); 9]).contains("too many"));
         let everybody = |one: &mut Experiment| {
             one.faults = vec!["cut = { off = 'all' }".parse().expect("TOML")];
         };
-        assert!(refused(everybody).contains("everybody"));
+        assert!(refused(everybody).contains("includes every node"));
     }
 }

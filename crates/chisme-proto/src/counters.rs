@@ -10,19 +10,19 @@ numbered! {
         UnknownKey = 0 "unknown_key",
         /// The tag does not match: damaged or forged.
         BadTag = 1 "bad_tag",
-        /// Seen before, too old, or from a process that is known to be gone.
+        /// A duplicate, too old, or from an outdated session.
         Replayed = 2 "replayed",
         /// A protocol version that this node does not speak.
         WrongVersion = 3 "wrong_version",
-        /// Too short, or not what its kind says it is.
+        /// Too short, or not valid for its kind.
         Malformed = 4 "malformed",
-        /// For another process, or this node's own come back.
+        /// Addressed to another process, or sent by this node itself.
         NotForUs = 5 "not_for_us",
-        /// Longer than a datagram of this protocol can be.
+        /// Longer than the maximum datagram size.
         TooLarge = 6 "too_large",
         /// Authentic, but above a limit of this node.
         OverLimit = 7 "over_limit",
-        /// From an address outside of the allowed networks, or with one.
+        /// Sent from, or advertising, an address outside the allowed networks.
         NotAllowed = 8 "not_allowed",
         /// Authentic, but not encrypted, and this node requires encryption.
         Unencrypted = 9 "unencrypted",
@@ -31,7 +31,7 @@ numbered! {
 
 macro_rules! counters {
     ($($(#[doc = $doc:literal])+ $name:ident,)+) => {
-        /// Counts since the start of the node. All only grow.
+        /// Monotonic counters since the start of the node.
         #[derive(Clone, Debug, Default, PartialEq, Eq)]
         #[non_exhaustive]
         pub struct Counters {
@@ -53,13 +53,13 @@ macro_rules! counters {
 }
 
 counters! {
-    /// Datagrams handed out for sending.
+    /// Datagrams passed to the driver for sending.
     datagrams_sent,
-    /// Bytes of UDP payload handed out for sending.
+    /// Bytes of UDP payload passed to the driver for sending.
     bytes_sent,
-    /// Datagrams that came in, rejected ones included.
+    /// Datagrams received, including rejected ones.
     datagrams_received,
-    /// Bytes of UDP payload that came in, rejected ones included.
+    /// Bytes of UDP payload received, including rejected datagrams.
     bytes_received,
     /// Datagrams that were authenticated and understood.
     datagrams_accepted,
@@ -69,19 +69,19 @@ counters! {
     unknown_kinds,
     /// Sections of a kind that this version does not know.
     unknown_sections,
-    /// Regular probes that this node has begun.
+    /// Periodic probes that this node has started.
     probes_sent,
     /// All other probes, most of them retransmissions to members that had not answered.
     probes_repeated,
-    /// Members that did not answer a probe, neither directly nor through a relay.
+    /// Probes that a member did not answer, either directly or through a relay.
     probes_failed,
     /// Lifelines that this node has opened.
     lifelines_opened,
-    /// Lifelines that have ended, or could not be opened.
+    /// Lifelines that closed, or could not be opened.
     lifelines_ended,
     /// Probes that the host of a member refused, because no process listens there.
     pings_refused,
-    /// Members that this node found down because their processes had exited.
+    /// Members that this node declared down because their processes had exited.
     crashes_found,
     /// Times that a member became suspect.
     suspicions,
@@ -89,7 +89,7 @@ counters! {
     refutations,
     /// Attempts to reach a member that is down.
     heal_attempts,
-    /// Answers to a Hello that a rate limit kept back.
+    /// Answers to a Hello that a rate limit suppressed.
     answers_limited,
     /// Nodes that were refused.
     refusals,
@@ -99,37 +99,37 @@ counters! {
     members_turned_away,
     /// Members that came up while `max_members` were up already, because another member had let them in.
     members_over_limit,
-    /// Reports of unknown members that were ignored because the node knew too many from reports only.
+    /// Reports of unknown members that were ignored because too many members were known only from reports.
     reports_limited,
     /// Tombstones forgotten after a long time, or because there were too many.
     tombstones_forgotten,
-    /// Times that the node found that it had been stopped for longer than half a second.
+    /// Times that the node detected that its process had been paused for more than half a second.
     freezes,
     /// Errors that foca reported; each is a bug.
     swim_errors,
-    /// Rounds in which this node compared its view with a random member's.
+    /// Anti-entropy rounds that this node started with a random member.
     sync_rounds,
-    /// Times that it told another what it knows, bucket by bucket.
+    /// Times that this node sent its bucket digests to another member.
     sync_comparisons,
     /// Pages of members sent.
     sync_pages_sent,
-    /// Comparisons and pages that a rate limit kept back.
+    /// Bucket digests and pages that a rate limit suppressed.
     sync_limited,
     /// Versions of its record that this node published.
     records_published,
-    /// Records and messages that were dropped: malformed, or from a process that is no member.
+    /// Records and messages that were dropped: malformed, or not from a member.
     transfers_refused,
-    /// Datagrams with requests for records and messages, or with answers, that a rate limit kept back.
+    /// Datagrams with requests for records and messages, or with answers, that a rate limit suppressed.
     transfers_limited,
-    /// Records and messages that were requested in vain, or not requested because too many were.
+    /// Requests for records and messages that were abandoned, or not sent because too many were pending.
     fetches_dropped,
-    /// Fragments and checkpoints that were not broadcast because too many waited. Members request them later.
+    /// Fragments and checkpoints that were not broadcast because the queue was full. Members request them later.
     broadcasts_dropped,
     /// Messages that this node has published.
     messages_published,
-    /// Messages of others that have arrived, each counted once.
+    /// Messages received from other members, each counted once.
     messages_received,
-    /// Times that readers were told that messages may be missing.
+    /// Times that subscribers were notified that messages may be missing.
     messages_missed,
     /// Outputs dropped because the driver did not drain them.
     outputs_dropped,

@@ -1,4 +1,4 @@
-//! Limits of rates, repetitions and sizes.
+//! Rate limiters, duplicate suppression, and the usage of bounded collections.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -165,10 +165,9 @@ impl<K: Ord> OncePer<K> {
 pub struct Usage {
     /// The stable name of its content, as in metrics: `members`.
     pub what: &'static str,
-    /// How many it holds now.
+    /// The current number of entries.
     pub held: usize,
-    /// The most that it may hold. Some grow with the cluster: then it is counted by the members that are
-    /// known now, or by the most that ever were at one time.
+    /// The maximum number of entries. Some limits grow with the cluster, based on its current or its peak number of members.
     pub most: usize,
 }
 
@@ -177,7 +176,7 @@ impl Usage {
         Self { what, held, most }
     }
 
-    /// Returns whether it holds more than it may. That would be a bug in this crate.
+    /// Returns whether the limit is exceeded, which would be a bug in this crate.
     pub const fn is_over(&self) -> bool {
         self.held > self.most
     }
@@ -186,7 +185,7 @@ impl Usage {
 impl fmt::Display for Usage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { what, held, most } = self;
-        write!(f, "{held} {what}, where {most} are the most")
+        write!(f, "{held} {what}, but the limit is {most}")
     }
 }
 

@@ -1,4 +1,4 @@
-//! PROTOCOL.md names the files that test each rule: those files exist.
+//! The test files that protocol.md names exist. Their paths are relative to this crate.
 
 use std::path::Path;
 
@@ -9,8 +9,9 @@ fn files_named_by_the_protocol_exist() {
         let starts = ["src/", "tests/", "../"];
         starts.iter().any(|start| text.starts_with(start)) && !text.contains('*')
     };
-    let named: Vec<&str> = include_str!("../PROTOCOL.md").split('`').filter(is_file).collect();
+    let document = include_str!("../../chisme-book/src/reference/protocol.md");
+    let named: Vec<&str> = document.split('`').filter(is_file).collect();
     assert!(named.len() > 40, "only {} files are named", named.len());
     let missing: Vec<_> = named.iter().filter(|file| !root.join(file).exists()).collect();
-    assert!(missing.is_empty(), "named in PROTOCOL.md, found nowhere: {missing:#?}");
+    assert!(missing.is_empty(), "named in protocol.md, found nowhere: {missing:#?}");
 }

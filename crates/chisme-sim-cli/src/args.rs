@@ -31,20 +31,20 @@ pub(crate) struct Cli {
 /// The commands of `chisme-sim`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Open a page on which you break a running cluster by hand.
+    /// Serve the playground, a web page for injecting faults into a simulated cluster.
     #[command(after_help = "Examples:\n  chisme-sim play\n  chisme-sim play split-half-heal\n  \
         chisme-sim play --set nodes.count=32 --set network.loss=0.1")]
     Play(PlayArgs),
-    /// Run scenarios, each with many seeds and over its grid, in parallel.
+    /// Run scenarios in parallel, with many random seeds at each grid point.
     #[command(after_help = "Examples:\n  chisme-sim run split-half-heal\n  \
         chisme-sim run partitions crashes --seeds 1..50 --report all.html\n  \
         chisme-sim run steady-loss --set network.loss=0.15 --baseline\n\n\
-        Exit status: 0 if all runs have passed, 1 if not, 2 after a usage error, 130 after Ctrl-C.")]
+        Exit status: 0 if all runs passed, 1 on failure, 2 on a usage error, 130 on Ctrl-C.")]
     Run(Box<RunArgs>),
-    /// List the scenarios by folder, with the purpose of each.
+    /// List the scenarios and their purpose, by folder.
     #[command(after_help = "Examples:\n  chisme-sim list\n  chisme-sim list partitions")]
     List(ListArgs),
-    /// Print the text of a scenario, as a template for another one.
+    /// Print a scenario's TOML, for use as a template.
     #[command(
         after_help = "Example:\n  chisme-sim show split-half-heal > mine.toml && chisme-sim run mine.toml"
     )]
@@ -55,21 +55,21 @@ pub(crate) enum Command {
         #[command(flatten)]
         scenario_dir: ScenarioDir,
     },
-    /// Run one scenario with one seed, and print all results.
+    /// Replay one run of a scenario from its random seed, and print the full results.
     #[command(after_help = "Examples:\n  chisme-sim replay split-half-heal --seed 7 -v\n  \
         chisme-sim replay crash-one --seed 3 --report run.html")]
     Replay(Box<ReplayArgs>),
-    /// Run random scenarios that a correct implementation must pass, until one fails.
+    /// Fuzz the protocol: run random scenarios until one fails.
     #[command(after_help = "Examples:\n  chisme-sim swarm --for 10m\n  \
         chisme-sim swarm --from-seed 1000 --shrink\n\n\
-        Exit status: 1 if a scenario has failed, 0 if none has when its time is up, 130 if Ctrl-C ends it before.")]
+        Exit status: 0 if no scenario failed within the time limit, 1 if one failed, 130 on Ctrl-C.")]
     Swarm(SwarmArgs),
 }
 
 /// Selects the folder of the scenarios.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct ScenarioDir {
-    /// The folder with the scenarios, which may have subfolders. [default: simulations, if it exists here; then the built-in
+    /// The folder to search for scenarios, including subfolders. [default: ./simulations if it exists, plus the built-in
     /// scenarios]
     #[arg(long, value_name = "DIR", env = "CHISME_SIM_DIR")]
     pub(crate) dir: Option<PathBuf>,
@@ -78,7 +78,7 @@ pub(crate) struct ScenarioDir {
 /// Overrides to a scenario.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Overrides {
-    /// Change a setting: the path of a key and a TOML value (repeatable), such as network.loss=0.2,
+    /// Override a scenario setting with a key path and a TOML value (repeatable), such as network.loss=0.2,
     /// fault.0.for=1m or nodes.count=64.
     #[arg(long, value_name = "KEY=VALUE")]
     pub(crate) set: Vec<String>,
@@ -93,7 +93,7 @@ impl Overrides {
 /// A report, in addition to the results on the terminal.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Report {
-    /// Write a page that shows the results and how the nodes saw each other, as a single HTML file.
+    /// Write a self-contained HTML report with the results and the timeline of one run.
     #[arg(long = "report", value_name = "FILE")]
     pub(crate) path: Option<PathBuf>,
 }
@@ -101,7 +101,7 @@ pub(crate) struct Report {
 /// `chisme-sim list`.
 #[derive(Args, Debug)]
 pub(crate) struct ListArgs {
-    /// Only the scenarios of this folder.
+    /// List only the scenarios in this folder.
     #[arg(value_name = "FOLDER")]
     pub(crate) folder: Option<String>,
     #[command(flatten)]
@@ -114,17 +114,17 @@ pub(crate) struct ListArgs {
 /// `chisme-sim play`.
 #[derive(Args, Debug)]
 pub(crate) struct PlayArgs {
-    /// A scenario file or name. Its faults happen beside yours. [default: no faults]
+    /// A scenario file or name. Its faults are injected in addition to yours. [default: no faults]
     #[arg(value_name = "FILE|NAME")]
     pub(crate) scenario: Option<String>,
     #[command(flatten)]
     pub(crate) scenario_dir: ScenarioDir,
     #[command(flatten)]
     pub(crate) overrides: Overrides,
-    /// The seed.
+    /// The random seed.
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub(crate) seed: u64,
-    /// The port of the page on this host. [default: 4790, or any if it is taken]
+    /// The local port to listen on. [default: 4790, or a free port if 4790 is in use]
     #[arg(long, value_name = "PORT")]
     pub(crate) port: Option<u16>,
 }
@@ -132,12 +132,12 @@ pub(crate) struct PlayArgs {
 /// `chisme-sim run`.
 #[derive(Args, Debug)]
 pub(crate) struct RunArgs {
-    /// Scenario files, names of scenarios (bridge or partitions/bridge), or folders (partitions).
+    /// Scenario files, scenario names (bridge or partitions/bridge), or folders (partitions).
     #[arg(value_name = "FILE|NAME|FOLDER", required = true)]
     pub(crate) scenarios: Vec<String>,
     #[command(flatten)]
     pub(crate) scenario_dir: ScenarioDir,
-    /// The seeds, both ends included. [default: those of the scenario]
+    /// The random seeds, as an inclusive range. [default: the scenario's seeds]
     #[arg(long, value_name = "FROM..TO", value_parser = seeds)]
     pub(crate) seeds: Option<(u64, u64)>,
     /// The number of threads. [default: one per processor]
@@ -145,13 +145,13 @@ pub(crate) struct RunArgs {
     pub(crate) jobs: Option<NonZero<usize>>,
     #[command(flatten)]
     pub(crate) overrides: Overrides,
-    /// Run everything a second time with foca alone, on the same simulated network.
+    /// Repeat each run with plain foca as a baseline, on the same simulated network.
     #[arg(long)]
     pub(crate) baseline: bool,
-    /// Shrink the scenario of the first failure: fewer faults, fewer nodes, less time.
+    /// Minimize the first failing scenario: fewer faults, fewer nodes, less time.
     #[arg(long)]
     pub(crate) shrink: bool,
-    /// Print a JSON summary on stdout instead of tables. Its field `shrunk` has the result of
+    /// Print a JSON summary on stdout instead of tables. The `shrunk` field holds the result of
     /// --shrink.
     #[arg(long)]
     pub(crate) json: bool,
@@ -167,12 +167,12 @@ pub(crate) struct ReplayArgs {
     pub(crate) scenario: String,
     #[command(flatten)]
     pub(crate) scenario_dir: ScenarioDir,
-    /// The seed.
+    /// The random seed.
     #[arg(long, value_name = "N")]
     pub(crate) seed: u64,
     #[command(flatten)]
     pub(crate) overrides: Overrides,
-    /// Print a line for each change of a view and of a process.
+    /// Print a line for each membership change and process state change.
     #[arg(long, short)]
     pub(crate) verbose: bool,
     #[command(flatten)]
@@ -182,32 +182,32 @@ pub(crate) struct ReplayArgs {
 /// `chisme-sim swarm`.
 #[derive(Args, Debug)]
 pub(crate) struct SwarmArgs {
-    /// A scenario file or name. Its [swarm] table has the ranges for the random values. [default:
+    /// A scenario file or name. Its [swarm] table sets the ranges of the random values. [default:
     /// ranges that a correct implementation must pass]
     #[arg(value_name = "FILE|NAME")]
     pub(crate) scenario: Option<String>,
     #[command(flatten)]
     pub(crate) scenario_dir: ScenarioDir,
-    /// Stop after this time. [default: never, until Ctrl-C]
+    /// Stop after this time. [default: run until a failure or Ctrl-C]
     #[arg(long = "for", value_name = "TIME", value_parser = time)]
     pub(crate) limit: Option<Duration>,
-    /// The first seed. Each seed gives another scenario.
+    /// The first random seed. Each seed generates a different scenario.
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub(crate) from_seed: u64,
     /// The number of parallel runs. [default: one per processor]
     #[arg(long, value_name = "N", value_parser = jobs)]
     pub(crate) jobs: Option<NonZero<usize>>,
-    /// Shrink the scenario of a failure before writing it.
+    /// Minimize a failing scenario before writing it.
     #[arg(long)]
     pub(crate) shrink: bool,
-    /// The folder for the scenario of a failure. It is created if it does not exist.
+    /// The folder to write a failing scenario to. It is created if it does not exist.
     #[arg(long, value_name = "DIR", default_value = ".")]
     pub(crate) failures: PathBuf,
 }
 
 fn time(text: &str) -> Result<Duration, String> {
     chisme_view::json::parse_duration(text)
-        .map_err(|error| format!("{error}; a time looks like 10m or 1h 30m"))
+        .map_err(|error| format!("{error}; expected a duration such as 10m or 1h 30m"))
 }
 
 fn seeds(text: &str) -> Result<(u64, u64), String> {
@@ -215,9 +215,9 @@ fn seeds(text: &str) -> Result<(u64, u64), String> {
     match (from.parse(), to.strip_prefix('=').unwrap_or(to).parse()) {
         (Ok(from), Ok(to)) if from <= to && to - from < MAX_SEEDS => Ok((from, to)),
         (Ok(from), Ok(to)) if from <= to => {
-            Err(format!("more than {MAX_SEEDS} seeds; take them in parts"))
+            Err(format!("more than {MAX_SEEDS} seeds; split the range"))
         }
-        _ => Err("seeds look like 1..1000, or 7".to_owned()),
+        _ => Err("expected a range such as 1..1000, or a single seed".to_owned()),
     }
 }
 
@@ -226,7 +226,7 @@ fn jobs(text: &str) -> Result<NonZero<usize>, String> {
         Ok(None) => Err("jobs: at least 1".to_owned()),
         Ok(Some(jobs)) if jobs.get() <= MAX_JOBS => Ok(jobs),
         Ok(Some(_)) => Err(format!("jobs: at most {MAX_JOBS}")),
-        Err(_) => Err(format!("jobs are a number from 1 to {MAX_JOBS}")),
+        Err(_) => Err(format!("expected a number from 1 to {MAX_JOBS}")),
     }
 }
 

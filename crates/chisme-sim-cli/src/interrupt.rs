@@ -1,4 +1,4 @@
-//! Ctrl-C ends the simulations, but not before their results are printed.
+//! Ctrl-C handling: cancels the simulations, and lets the command print the results so far.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,6 +1,6 @@
 //! The settings of links, DNS answers and clocks, as plain data.
 //!
-//! A scenario file contains them, and the simulated world applies them. Neither needs the other for that.
+//! A scenario file contains them, and the simulated world applies them. This module keeps the two independent.
 
 use std::fmt;
 use std::ops::RangeInclusive;
@@ -63,7 +63,7 @@ link! {
     corrupt: Option<f64>, Corrupt => corrupt.map(|part| Given::fraction("corrupt", part));
     /// The fraction that is truncated.
     truncate: Option<f64>, Truncate => truncate.map(|part| Given::fraction("truncate", part));
-    /// A part of the datagrams that is delivered again much later.
+    /// Delivers a fraction of the datagrams again much later.
     late_replay: Option<LateReplay>, LateReplay =>
         late_replay.map(|replay| Given::fraction("late_replay.part", replay.part));
     /// The latency. Default: 0.2 to 2 ms.
@@ -192,15 +192,15 @@ pub struct LateReplay {
     pub after: Duration,
 }
 
-/// The treatment of TCP connections by a firewall. Datagrams are not affected.
+/// How a firewall treats TCP connections. Datagrams are not affected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Tcp {
-    /// It resets the open ones, and every new one.
+    /// Resets open and new connections.
     Reset,
-    /// It drops all segments.
+    /// Drops all segments.
     Block,
-    /// It drops the segments of connections that have been idle.
+    /// Drops the segments of idle connections.
     Forget,
 }
 
@@ -251,11 +251,13 @@ pub(crate) fn span<'de, D: Deserializer<'de>, T: From<Duration>>(from: D) -> Res
     let text = String::deserialize(from)
         .map_err(|_| D::Error::custom("expected a duration as a string, such as \"5s\""))?;
     let span = chisme_view::json::parse_duration(&text).map_err(|error| {
-        D::Error::custom(format!("{text:?} is no duration like \"1m 30s\" or \"250ms\": {error}"))
+        D::Error::custom(format!(
+            "{text:?} is not a duration such as \"1m 30s\" or \"250ms\": {error}"
+        ))
     })?;
     if span > MAX_DURATION {
         let longest = humantime::format_duration(MAX_DURATION);
-        let problem = format!("{text:?} is too long: at most {longest} are possible");
+        let problem = format!("{text:?} is too long: at most {longest} are allowed");
         return Err(D::Error::custom(problem));
     }
     Ok(span.into())

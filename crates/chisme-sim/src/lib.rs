@@ -4,7 +4,7 @@
 //! random numbers and the network are simulated. The crate uses no sockets and no real clock, and
 //! starts threads only in a [`Sweep`].
 //!
-//! # What a test can use
+//! # Faults, state and assertions
 //!
 //! Failures to inject: [`kill`](Simulation::kill), [`crash`](Simulation::crash), [`restart`](Simulation::restart),
 //! [`leave`](Simulation::leave), [`freeze`](Simulation::freeze) and [`thaw`](Simulation::thaw);
@@ -17,14 +17,14 @@
 //!
 //! State to read: [`snapshot_of`](Simulation::snapshot_of) and [`health_of`](Simulation::health_of)
 //! return what production returns. [`view_of`](Simulation::view_of), [`events_of`](Simulation::events_of),
-//! [`member`](Simulation::member) and [`counters`](Simulation::counters) tell more.
+//! [`member`](Simulation::member) and [`counters`](Simulation::counters) give more detail.
 //!
 //! Assertions: [`assert_view`](Simulation::assert_view),
 //! [`expect_view_within`](Simulation::expect_view_within),
 //! [`expect_complete_within`](Simulation::expect_complete_within),
 //! [`assert_never_down`](Simulation::assert_never_down), [`assert_quiet`](Simulation::assert_quiet).
 //!
-//! [`events_of`](Simulation::events_of) returns the events of the protocol. In production, a service gets the same as
+//! [`events_of`](Simulation::events_of) returns the protocol's events. In production, a service receives them as
 //! `chisme::Event`s:
 //!
 //! ```
@@ -42,7 +42,7 @@
 //!
 //! A [`Scenario`](scenario::Scenario) is a file that describes the faults of a cluster and the
 //! expected results. [`run`] runs it with one seed and returns a verdict. A [`Sweep`] runs every
-//! point of its parameter grid with many seeds in parallel. A [`Live`] run tells its history, step by step.
+//! point of its parameter grid with many seeds in parallel. A [`Live`] run advances step by step and records its history.
 //! [`shrink`] reduces a failing scenario, and [`swarm`] generates random ones.
 //!
 //! ```
@@ -50,7 +50,7 @@
 //!
 //! let text = r#"
 //!     why = "A process that dies is noticed."
-//!     expected = "Everybody calls it Down, once."
+//!     expected = "Each node declares it down once."
 //!     source = "none"
 //!     nodes = { count = 8 }
 //!     expect = { downs = 7, detection = { p99 = "12s" } }

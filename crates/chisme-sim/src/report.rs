@@ -1,4 +1,4 @@
-//! The results of runs: summed up for each point of a grid, and as a JSON document.
+//! The results of runs: summarized per grid point, and as a JSON document.
 
 use std::collections::BTreeMap;
 

@@ -2,8 +2,8 @@
 //!
 //! # Map
 //!
-//! `output` writes to a reader that may have gone, `table` builds tables for people and for other
-//! programs, and `usage` has the error for bad input.
+//! `output` writes to stdout and stderr and handles closed pipes, `table` renders aligned tables,
+//! and `usage` defines usage errors and exit statuses.
 
 mod output;
 mod table;

@@ -1,4 +1,5 @@
-//! Tables and colours. Colours are used only on a terminal, and never if `NO_COLOR` is set.
+//! Tables and colours. Colours are used only on a terminal, and a non-empty `NO_COLOR` disables
+//! them.
 
 use std::io::{IsTerminal, Write};
 
@@ -26,16 +27,16 @@ fn wanted() -> bool {
     !refused && std::env::var_os("TERM").is_none_or(|term| term != "dumb")
 }
 
-/// The colour of a word.
+/// A text colour that indicates a state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Colour {
-    /// All is well.
+    /// Healthy.
     Green,
-    /// It may go wrong.
+    /// Warning.
     Yellow,
-    /// It has gone wrong.
+    /// Failed.
     Red,
-    /// It is over.
+    /// Inactive.
     Grey,
 }
 
@@ -61,13 +62,13 @@ pub struct Table {
 }
 
 impl Table {
-    /// Returns a table with these titles of its columns.
+    /// Creates a table with the given column headers.
     pub fn new(has_colours: bool, titles: &[&str]) -> Self {
         Self { has_colours, text: titles.join("\t") + "\n" }
     }
 
-    /// Adds a row. Control characters are escaped: they may come from another host, and could change what the terminal
-    /// shows.
+    /// Adds a row. Control characters are escaped, because text from another host could otherwise
+    /// manipulate the terminal.
     pub fn add_row(&mut self, cells: impl IntoIterator<Item = Cell>) {
         for (column, cell) in cells.into_iter().enumerate() {
             if column > 0 {
@@ -82,7 +83,7 @@ impl Table {
         self.text.push('\n');
     }
 
-    /// Returns the lines, without one at the end.
+    /// Renders the table with aligned columns and no trailing newline.
     pub fn render(&self) -> String {
         let mut aligned = TabWriter::new(Vec::new()).ansi(true);
         aligned.write_all(self.text.as_bytes()).expect("memory can be written");
@@ -101,7 +102,7 @@ pub struct Cell {
 }
 
 impl Cell {
-    /// Returns a cell with this text, in a colour if the table has colours.
+    /// Creates a cell. `colour` applies only if the table has colours enabled.
     pub fn new(text: impl Into<String>, colour: Option<Colour>) -> Self {
         Self { text: text.into(), colour }
     }
@@ -119,7 +120,7 @@ impl From<&str> for Cell {
     }
 }
 
-/// Returns a text with its control characters escaped.
+/// Returns `text` with its control characters escaped.
 pub fn visible(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
     for character in text.chars() {

@@ -1,4 +1,4 @@
-//! Usage errors: exit status 2, and nothing was started.
+//! Usage errors (exit status 2), and the conversion of errors to messages and exit statuses.
 
 use std::process::ExitCode;
 
@@ -7,25 +7,26 @@ use crate::complain;
 /// The exit status for bad input, the same as that of clap.
 const EXIT_USAGE: u8 = 2;
 
-/// An invalid flag, variable, key, name or file. The text quotes it and says what is allowed.
+/// An invalid flag, variable, key, name or file. The message quotes the input and states what is
+/// allowed.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct UsageError(String);
 
 impl UsageError {
-    /// Returns an error with this text.
+    /// Creates a usage error with the given message.
     pub fn new(text: impl Into<String>) -> Self {
         Self(text.into())
     }
 }
 
-/// Returns the text of a system error without its error number.
+/// Formats an I/O error without the `(os error N)` suffix.
 pub fn system(error: &std::io::Error) -> String {
     let text = error.to_string();
     text.split(" (os error").next().unwrap_or(&text).to_owned()
 }
 
-/// Returns an error and all its causes in one line.
+/// Formats an error and its chain of causes on one line.
 pub fn with_causes(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
@@ -41,7 +42,8 @@ pub fn with_causes(error: &dyn std::error::Error) -> String {
     text
 }
 
-/// Returns the exit status of a command. Prints its error if it has failed: bad input gives status 2, anything else 1.
+/// Converts a command's result to an exit status, printing any error to stderr. A usage error gives
+/// status 2; any other error gives 1.
 pub fn exit_code(ended: anyhow::Result<ExitCode>) -> ExitCode {
     let error = match ended {
         Ok(code) => return code,

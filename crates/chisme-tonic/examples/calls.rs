@@ -1,5 +1,5 @@
-//! Three services that call each other by name. Start these four processes, and kill one that offers `stock`: the calls
-//! of `billing` go on.
+//! Three services that call each other by name. Start these four processes, then kill one `stock`
+//! instance: the calls from `billing` keep succeeding.
 //!
 //! ```text
 //! export CHISME_COOKIE=a-long-shared-secret
@@ -9,8 +9,8 @@
 //! cargo run -p chisme-tonic --example calls -- d@127.0.0.1 mail:9004 billing 127.0.0.1:4747
 //! ```
 //!
-//! Each process offers one service, and calls another one every second. The calls are those of the gRPC health protocol,
-//! so that the example needs no code generator.
+//! Each process registers one service, and calls another service every second. The calls use the
+//! gRPC health protocol, so the example needs no code generation.
 
 use std::error::Error;
 use std::io;

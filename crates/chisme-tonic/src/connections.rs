@@ -1,4 +1,4 @@
-//! Closes the connections to members that go down, so that no request waits for a silent one.
+//! Closes the connections to members that go down, so that requests do not hang on them.
 
 use std::pin::{Pin, pin};
 use std::sync::{Arc, Mutex, PoisonError};

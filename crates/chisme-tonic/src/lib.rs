@@ -1,4 +1,5 @@
-//! gRPC channels that follow the instances of a service in a [`chisme`] cluster.
+//! Client-side gRPC load balancing for tonic, across the instances of a service in a [`chisme`]
+//! cluster.
 //!
 //! ```no_run
 //! # use tonic_health::pb::health_client::HealthClient as BillingClient;
@@ -7,17 +8,20 @@
 //! # }
 //! ```
 //!
-//! Each request goes to one running instance, in proportion to the weights. Instances whose member is suspected get
-//! requests only if there are no others. If there is no instance, a request fails at once with the code `Unavailable`.
-//! A draining instance gets no new requests, and finishes those that it has.
+//! Each request goes to one running instance, chosen by weight. Instances on suspect members are
+//! used only if there are no others. Without any instance, a request fails immediately with
+//! `Unavailable`. A draining instance receives no new requests, and finishes those in flight.
 //!
-//! If an instance crashes, the requests that it has fail with `Unavailable`, too. So they do after some seconds if it is
-//! frozen or cut off, as soon as its member is down. Repeat those that may run twice. If an instance refuses the
-//! connection, the channel itself sends the request to another one.
+//! If an instance crashes, its in-flight requests fail with `Unavailable`. If it is frozen or
+//! partitioned, they fail the same way after a few seconds, as soon as its member is down. Retry
+//! the requests that are idempotent. If an instance refuses the connection, the channel retries on
+//! another instance by itself.
 //!
-//! A [`Route`] sends a request to the owner of a key or to one member, and [`ServiceChannel::all`] reaches every instance.
+//! A [`Route`] sends a request to a key's owner or to a specific member. [`ServiceChannel::all`]
+//! fans out to every instance.
 //!
-//! **The cookie does not protect these calls.** [`channel_with`] adds TLS, and sets timeouts and limits.
+//! **The cookie does not protect these calls.** Use [`channel_with`] to add TLS, timeouts and
+//! limits.
 
 mod connections;
 
@@ -50,7 +54,8 @@ pub struct ServiceChannel {
     route: Route,
 }
 
-/// Which instance gets a request. Add it to the extensions of a request, or to a channel by [`ServiceChannel::route`].
+/// Selects the instance that receives a request. Insert it into the request's extensions, or set it
+/// on a channel with [`ServiceChannel::route`].
 ///
 /// ```
 /// let mut request = tonic::Request::new(());
@@ -62,7 +67,8 @@ pub enum Route {
     /// Any instance, by weight.
     #[default]
     Any,
-    /// The owner of this key, by [`select::owner`]. If it does not answer, the request fails with `Unavailable`.
+    /// The owner of this key, according to [`select::owner`]. If the owner does not respond, the
+    /// request fails with `Unavailable`.
     Key(Vec<u8>),
     /// An instance on this member.
     Member(NodeName),
@@ -142,8 +148,9 @@ pub fn channel(cluster: &Cluster, service: &str) -> ServiceChannel {
     channel_with(cluster, service, |addr| Endpoint::from_shared(format!("http://{addr}")))
 }
 
-/// Like [`channel`], with an endpoint of your own for each instance. This one encrypts the connections, with one of the
-/// features `tls-…` of tonic:
+/// Like [`channel`], but lets you configure the endpoint for each instance.
+///
+/// This example enables TLS, which needs one of tonic's `tls-…` features:
 ///
 /// ```no_run
 /// # use std::time::Duration;
@@ -159,8 +166,9 @@ pub fn channel(cluster: &Cluster, service: &str) -> ServiceChannel {
 /// # }
 /// ```
 ///
-/// If `endpoint` returns an error, requests to this instance fail with it. After a timeout they fail with `Cancelled`, as
-/// in every channel of tonic. The channel replaces the executor of the endpoint.
+/// If `endpoint` returns an error, requests to that instance fail with the error. A request that
+/// times out fails with `Cancelled`, as on any tonic channel. The channel overrides the endpoint's
+/// executor.
 pub fn channel_with(
     cluster: &Cluster,
     service: &str,
@@ -169,9 +177,11 @@ pub fn channel_with(
     channel_with_connector(cluster, service, endpoint, |endpoint| endpoint.connect_lazy())
 }
 
-/// Like [`channel_with`], with sockets of your own, such as those of turmoil in a [simulation](chisme::testing).
+/// Like [`channel_with`], but with a custom connector, such as turmoil's sockets in a
+/// [simulation](chisme::testing).
 ///
-/// `connect` makes the channel of one instance: `|endpoint| endpoint.connect_with_connector_lazy(connector)`.
+/// `connect` creates the channel for one instance: `|endpoint|
+/// endpoint.connect_with_connector_lazy(connector)`.
 pub fn channel_with_connector(
     cluster: &Cluster,
     service: &str,
@@ -243,13 +253,15 @@ impl Targets {
 }
 
 impl ServiceChannel {
-    /// Returns a channel whose requests take this route, unless they have their own. It shares the connections.
+    /// Returns a channel with this default route, sharing the same connections. A route on a
+    /// request takes precedence.
     #[must_use]
     pub fn route(&self, route: Route) -> Self {
         Self { route, ..self.clone() }
     }
 
-    /// Returns each running instance with a channel to it alone, to call all of them. It never waits.
+    /// Returns each running instance with a channel pinned to it, for fan-out calls. Does not
+    /// block.
     pub fn all(&self) -> Vec<(Instance, Self)> {
         let mut targets = self.targets.lock().unwrap_or_else(PoisonError::into_inner);
         let mut all = Vec::new();
@@ -388,7 +400,7 @@ impl Service<http::Request<Body>> for ServiceChannel {
     }
 }
 
-/// The example of the guide is tested.
+/// The README example runs as a doc test.
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct Readme;

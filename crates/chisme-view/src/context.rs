@@ -1,4 +1,5 @@
-//! What all members in the view of one node share: round-trip times and random numbers.
+//! Per-node state shared by the members in a view: round-trip times and the random number
+//! generator.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,8 +10,11 @@ use chisme_proto::Session;
 use rand::SeedableRng;
 use rand::rngs::Xoshiro256PlusPlus;
 
-/// The state behind [`Member::rtt`](crate::Member::rtt) and [`select::weighted`](crate::select::weighted). Each node has
-/// its own, so a simulated node makes the same choices in each run. Clones share it.
+/// The per-node state behind [`Member::rtt`](crate::Member::rtt) and
+/// [`select::weighted`](crate::select::weighted).
+///
+/// Each node has its own context, so a simulated node makes the same choices in each run. Clones
+/// share the state.
 #[derive(Clone)]
 pub struct NodeContext(Arc<Shared>);
 
@@ -22,7 +26,8 @@ struct Shared {
 }
 
 impl NodeContext {
-    /// Returns a context without round-trip times, whose random numbers follow from `rng_seed`.
+    /// Creates a context without round-trip times, and seeds its random number generator with
+    /// `rng_seed`.
     pub fn new(rng_seed: u64) -> Self {
         let rng = Mutex::new(Xoshiro256PlusPlus::seed_from_u64(rng_seed));
         Self(Arc::new(Shared { rtts: Mutex::default(), rng }))
@@ -52,7 +57,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Always equal, so that two values of a member compare equal although the round-trip time has changed.
+/// Contexts compare equal, so that a changed round-trip time does not affect the equality of
+/// members.
 impl PartialEq for NodeContext {
     fn eq(&self, _: &Self) -> bool {
         true

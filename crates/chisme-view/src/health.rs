@@ -1,4 +1,4 @@
-//! How well a node is connected.
+//! A node's connectivity to its cluster.
 
 use std::time::Duration;
 
@@ -6,27 +6,28 @@ use chisme_proto::{Connectivity, Instant, MemberState, NodeState};
 
 use crate::Snapshot;
 
-/// The connection of a node to its cluster, as the node itself sees it.
+/// A node's own assessment of its connectivity to the cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[non_exhaustive]
 #[cfg_attr(feature = "utoipa", derive(utoipa::ToSchema))]
 pub struct Health {
-    /// The time since the last datagram of another node, if there was one. JSON has it in milliseconds.
+    /// The time since the last datagram from another node, if any. Serialised in milliseconds.
     #[cfg_attr(feature = "serde", serde(rename = "last_heard_ms", with = "millis"))]
     #[cfg_attr(feature = "utoipa", schema(value_type = Option<u64>, required))]
     pub last_heard: Option<Duration>,
-    /// How many members are up and not suspected, including this node.
+    /// The number of members that are up and not suspect, including this node.
     pub alive: usize,
-    /// How many members are suspected.
+    /// The number of suspect members.
     pub suspected: usize,
-    /// How many members are down. The node forgets them after some time.
+    /// The number of down members that the node still remembers.
     pub down: usize,
-    /// What the node knows of its cluster: `joining`, `first`, `joined` or `cut_off`.
+    /// The node's state: `joining`, `first`, `joined` or `cut_off`.
     #[cfg_attr(feature = "serde", serde(with = "by_name"))]
     #[cfg_attr(feature = "utoipa", schema(value_type = String))]
     pub state: NodeState,
-    /// Whether another node has refused this one, for example because its name is taken, and none has let it in.
+    /// Whether a peer has rejected this node, for example because its name is taken, and no peer
+    /// has admitted it.
     pub is_refused: bool,
 }
 

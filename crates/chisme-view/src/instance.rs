@@ -6,17 +6,17 @@ use chisme_proto::Service;
 
 use crate::Member;
 
-/// A service on one member.
+/// An instance of a service, running on one member.
 #[derive(Clone, Debug)]
 pub struct Instance {
-    /// The member that offers it, with its tags, zone and round trip.
+    /// The member that hosts the instance, with its tags, zone and round-trip time.
     pub member: Member,
     /// The service as that member registered it.
     pub service: Service,
 }
 
-/// Two instances are equal if a caller of the service cannot tell them apart. The other services of the member and the
-/// round trip to it do not count.
+/// Two instances are equal if they look the same to a client. The member's other services and its
+/// round-trip time are ignored.
 impl PartialEq for Instance {
     fn eq(&self, other: &Self) -> bool {
         let a = &self.member;
@@ -37,13 +37,13 @@ impl PartialEq for Instance {
 impl Eq for Instance {}
 
 impl Instance {
-    /// Returns the IP addresses of the service, IPv4 first: its own, or those at which its member answers. Empty if its address
-    /// is a [host name](Self::host_name).
+    /// Returns the service's IP addresses, IPv4 first: its own address, or else those at which its
+    /// member is reachable. Empty if the address is a [host name](Self::host_name).
     pub fn ips(&self) -> Vec<IpAddr> {
         self.member.ips_of(&self.service)
     }
 
-    /// Returns the address of the service, if that is a host name. Callers resolve it themselves.
+    /// Returns the service's address if it is a host name. The caller must resolve it.
     pub fn host_name(&self) -> Option<&str> {
         let address = self.service.address.as_str();
         if address.is_empty() || address.parse::<IpAddr>().is_ok() { None } else { Some(address) }
@@ -69,7 +69,8 @@ impl Instance {
         self.addrs().next()
     }
 
-    /// Returns whether calls may fail: its member is suspected, or not known to be reachable from this node.
+    /// Returns whether calls may fail because the member is suspect, or not known to be reachable
+    /// from this node.
     pub fn is_in_doubt(&self) -> bool {
         self.member.is_in_doubt()
     }

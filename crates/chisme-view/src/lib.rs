@@ -1,10 +1,10 @@
 #![doc = include_str!("../README.md")]
 //!
-//! # Map
+//! # API overview
 //!
-//! A [`Snapshot`] has the members at one moment. Each [`Member`] has its tags and services, and an [`Instance`] is one
-//! service of one member. [`select`] chooses among members and instances. [`Health`] tells how well the node reaches
-//! others.
+//! A [`Snapshot`] is a point-in-time view of the members. Each [`Member`] has tags and services,
+//! and an [`Instance`] is one service on one member. [`select`] chooses among members and
+//! instances. [`Health`] reports the node's connectivity.
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 

@@ -14,27 +14,31 @@ use crate::NodeContext;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Member {
-    /// Its name.
+    /// The node name.
     pub name: NodeName,
-    /// Its status: alive, suspect, down or left.
+    /// The member's state: alive, suspect, down or left.
     pub state: MemberState,
-    /// Whether it is suspected, but the kernel of its host answers: its process is frozen, and probably comes back.
+    /// Whether the member is suspect while its host's kernel still responds. Its process is frozen,
+    /// and likely to recover.
     pub is_busy: bool,
-    /// Whether it is shown as left because a user has removed it, and not because it announced its exit.
+    /// Whether the member is listed as left because an operator removed it, rather than after a
+    /// graceful leave.
     pub is_forgotten: bool,
-    /// Why it is down, and which node detected the failure. None in every other state.
+    /// Why the member is down, and which node detected the failure. `None` in every other state.
     pub down_cause: Option<DownCause>,
-    /// The session, which differs for each start of its process. The greater one has started later.
+    /// Identifies one run of the member's process. A greater session started later.
     pub session: Session,
-    /// Its addresses. If it has services, the first one of each family is where it answers this node.
+    /// The member's addresses. If it has services, the first address of each family is where it
+    /// responds to this node.
     pub endpoints: Endpoints,
-    /// Whether it answers this node directly. Only members with services are checked.
+    /// Whether this node can reach the member directly. Only members with services are checked.
     pub reachability: Reachability,
-    /// When it came up, went down or left, by this node's clock. A suspicion does not change it.
+    /// When the member came up, went down or left, by this node's clock. A suspicion does not
+    /// change this time.
     pub since: SystemTime,
-    /// Whether it is this node itself.
+    /// Whether the member is this node.
     pub is_local: bool,
-    /// Its tags and services. Empty if the member is not up.
+    /// The member's tags and services. Empty if the member is not up.
     pub record: Arc<Record>,
     /// An address of this host, if this node advertises the address of a NAT.
     pub(crate) host_ip: Option<IpAddr>,
@@ -62,8 +66,10 @@ impl Member {
         }
     }
 
-    /// Returns a member for tests: alive, without an address, and started at this Unix time in milliseconds. Its fields
-    /// can be changed, for example to give it a service:
+    /// Creates a member for tests: alive, without an address, and started at this Unix time in
+    /// milliseconds.
+    ///
+    /// You can modify its fields, for example to add a service:
     ///
     /// ```
     /// # use chisme_view as chisme;
@@ -97,21 +103,25 @@ impl Member {
     }
 
     /// Returns the smoothed round-trip time to this member (RFC 6298, alpha 1/8), with a resolution
-    /// of 1 µs. It comes from the answers to this node's own probes and pings. The value is always
-    /// the latest, also if this `Member` is from an old snapshot.
+    /// of 1 µs.
     ///
-    /// None for this node itself, for members that are not up, and until the first probe of the
-    /// member. That probe may take as many probe periods as there are members. `Cluster::ping` measures at once.
+    /// It is measured from this node's own probes and pings. The value is current even if this
+    /// `Member` comes from an old snapshot.
+    ///
+    /// Returns `None` for this node itself, for members that are not up, and until the member's
+    /// first probe, which may take as many probe periods as there are members. `Cluster::ping`
+    /// measures immediately.
     pub fn rtt(&self) -> Option<Duration> {
         self.context.rtt(self.session)
     }
 
-    /// Returns whether calls to it may fail: it is suspected, or not known to be [reachable](Self::reachability).
+    /// Returns whether calls may fail because the member is suspect, or not known to be
+    /// [reachable](Self::reachability).
     pub fn is_in_doubt(&self) -> bool {
         self.state != MemberState::Alive || self.reachability != Reachability::Reachable
     }
 
-    /// Returns the addresses at which this host reaches its services, IPv4 first.
+    /// Returns the addresses at which this host reaches the member's services, IPv4 first.
     pub fn service_ips(&self) -> impl Iterator<Item = IpAddr> + use<> {
         let endpoints = match self.host_ip {
             Some(ip) => Endpoints::one((ip, 0).into()),
@@ -120,7 +130,8 @@ impl Member {
         endpoints.iter().map(|addr| addr.ip())
     }
 
-    /// Returns the IP addresses of one of its services. See [`Instance::ips`](crate::Instance::ips).
+    /// Returns the IP addresses of one of the member's services. See
+    /// [`Instance::ips`](crate::Instance::ips).
     #[doc(hidden)]
     pub fn ips_of(&self, service: &Service) -> Vec<IpAddr> {
         let mut ips: Vec<IpAddr> = self.service_ips().collect();
@@ -135,7 +146,7 @@ impl Member {
         ips
     }
 
-    /// Returns which addresses it has: `ipv4`, `ipv6`, `dual` or `none`.
+    /// Returns the member's address families: `ipv4`, `ipv6`, `dual` or `none`.
     pub const fn family(&self) -> &'static str {
         match (self.endpoints.v4.is_some(), self.endpoints.v6.is_some()) {
             (true, true) => "dual",
@@ -145,7 +156,7 @@ impl Member {
         }
     }
 
-    /// Returns the value of its tag `zone`.
+    /// Returns the value of the member's `zone` tag.
     pub fn zone(&self) -> Option<&str> {
         self.record.tags.get("zone").map(String::as_str)
     }

@@ -1,12 +1,14 @@
-//! Choosing among members, or among the instances of a service. The functions use only what they are given.
+//! Load balancing and sharding: selects among members or service instances. The functions use only
+//! their arguments.
 //!
 //! [`owner`] and [`ranked`] assign keys by rendezvous hashing (Thaler and Ravishankar, *Using name-based mappings to
 //! increase hit rates*, 1998). All nodes that see the same candidates choose the same owner, in whatever order the
 //! candidates are. If a candidate is added or removed, only its own keys move.
 //!
-//! The score of a candidate for a key is a hash of the bytes of its node name, a space and its id if it has one, a zero byte and
-//! the key: FNV-1a (64 bits), then the finalizer of SplitMix64. The highest score wins. This will never change, because nodes of different
-//! versions must agree.
+//! A candidate's score for a key is FNV-1a (64 bits), followed by the SplitMix64 finalizer, over
+//! these bytes: its node name, a space and its id if it has one, a zero byte, and the key. The
+//! highest score wins. The algorithm is stable across releases, because nodes of different versions
+//! must agree.
 
 use std::cmp::Reverse;
 
@@ -15,21 +17,21 @@ use rand::RngExt;
 
 use crate::{Instance, Member};
 
-/// Something that can own keys or take requests.
+/// A member or instance that can own keys or receive requests.
 pub trait Candidate {
-    /// The member that it is, or that it runs on.
+    /// Returns the member itself, or the member that hosts the candidate.
     fn member(&self) -> &Member;
 
-    /// How much it takes, compared with others. Zero means nothing.
+    /// Returns the candidate's relative weight. Zero means no share.
     fn weight(&self) -> u16;
 
-    /// What tells it from other candidates on its member. Default: nothing.
+    /// Returns the id that distinguishes candidates on the same member. Default: empty.
     fn id(&self) -> &str {
         ""
     }
 }
 
-/// All members have the weight 1.
+/// Every member has weight 1.
 impl Candidate for Member {
     fn member(&self) -> &Member {
         self
@@ -55,7 +57,7 @@ impl Candidate for Instance {
     }
 }
 
-/// So the results of the functions below are candidates again.
+/// Lets you pass the result of one selection function to another.
 impl<C: Candidate> Candidate for &C {
     fn member(&self) -> &Member {
         (*self).member()
@@ -76,10 +78,12 @@ pub fn oldest<C: Candidate>(candidates: &[C]) -> Option<&C> {
     candidates.iter().min_by_key(|&one| (one.member().session, &one.member().name, one.id()))
 }
 
-/// Returns one candidate at random, in proportion to the weights. Members [in doubt](Member::is_in_doubt) are chosen
-/// only if there are no others. None if all weights are 0.
+/// Picks a random candidate, in proportion to the weights. Returns `None` if all weights are 0.
 ///
-/// The random numbers come from the node whose view the candidates are from, so a simulated run repeats.
+/// Members [in doubt](Member::is_in_doubt) are chosen only if there are no others.
+///
+/// The randomness comes from the node that produced the candidates, so simulations are
+/// reproducible.
 pub fn weighted<C: Candidate>(candidates: &[C]) -> Option<&C> {
     let mut trusted = Vec::new();
     for one in candidates {
@@ -120,8 +124,10 @@ pub fn owner<C: Candidate>(candidates: &[C], key: impl AsRef<[u8]>) -> Option<&C
     able.max_by_key(|one| rank(*one, key.as_ref()))
 }
 
-/// Returns the owner of `key` first, and then the replicas in their order. If the owner fails, the next one owns the
-/// key. Candidates with the weight 0 are left out; other weights have no effect.
+/// Ranks the candidates for `key`: the owner first, then the replicas in order.
+///
+/// If the owner fails, the next candidate owns the key. Candidates with weight 0 are omitted; other
+/// weights have no effect.
 ///
 /// ```
 /// # use chisme_view as chisme;
@@ -137,11 +143,11 @@ pub fn ranked<C: Candidate>(candidates: &[C], key: impl AsRef<[u8]>) -> Vec<&C> 
     able
 }
 
-/// Like [`ranked`], but a candidate owns keys in proportion to its weight. The time grows with the sum of the weights,
-/// so small ones are best.
+/// Like [`ranked`], but a candidate owns keys in proportion to its weight. The running time grows
+/// with the sum of the weights, so keep weights small.
 ///
-/// A candidate of the weight *w* has *w* scores: the finalizer of SplitMix64 of its score plus 0, 1 and so on times
-/// 0x9e3779b97f4a7c15. The highest one counts.
+/// A candidate with weight *w* has *w* scores: the SplitMix64 finalizer of its base score plus *i*
+/// × 0x9e3779b97f4a7c15, for *i* from 0 to *w* − 1. The highest score counts.
 pub fn ranked_by_weight<C: Candidate>(candidates: &[C], key: impl AsRef<[u8]>) -> Vec<&C> {
     const STEP: u64 = 0x9e37_79b9_7f4a_7c15;
     let mut able: Vec<&C> = candidates.iter().filter(|one| one.weight() > 0).collect();
@@ -156,7 +162,8 @@ pub fn ranked_by_weight<C: Candidate>(candidates: &[C], key: impl AsRef<[u8]>) -
     able
 }
 
-/// Returns the candidates whose member has the tag `zone` with this value. If there are none, returns all.
+/// Returns the candidates whose member has this `zone` tag. Falls back to all candidates if none
+/// matches.
 pub fn in_zone<'a, C: Candidate>(candidates: &'a [C], zone: &str) -> Vec<&'a C> {
     let near: Vec<&C> = candidates.iter().filter(|one| one.member().zone() == Some(zone)).collect();
     if near.is_empty() { candidates.iter().collect() } else { near }

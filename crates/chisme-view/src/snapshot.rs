@@ -1,4 +1,4 @@
-//! All members at one moment.
+//! A point-in-time view of the cluster's members.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,8 @@ use chisme_proto::{MemberState, NodeName, ServiceStatus};
 
 use crate::{Instance, Member, select};
 
-/// The members of the cluster at one moment. Services get it in an `Arc`, so it never changes for them.
+/// A point-in-time view of the cluster's members. Applications receive it in an `Arc`, so it is
+/// immutable for them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Snapshot {
     members: Vec<Member>,
@@ -16,7 +17,7 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    /// Returns a snapshot of this node and the other members that it knows.
+    /// Creates a snapshot from this node and the other known members.
     pub fn new(local: Member, others: impl IntoIterator<Item = Member>) -> Self {
         let local = Member { is_local: true, ..local };
         let mut all = vec![local.clone()];
@@ -30,7 +31,7 @@ impl Snapshot {
         Self { members, departed, local }
     }
 
-    /// Adds a member, or replaces what was known of the member of this name.
+    /// Adds a member, or replaces the member of the same name.
     #[doc(hidden)]
     pub fn set(&mut self, member: Member) {
         let member = Member { is_local: member.name == self.local.name, ..member };
@@ -49,7 +50,8 @@ impl Snapshot {
         }
     }
 
-    /// Moves members that are down among the [`members`](Self::members), with these records. For the catalog of the agent.
+    /// Lists down members among the [`members`](Self::members), with these records. Used by the
+    /// agent's catalog.
     #[doc(hidden)]
     pub fn keep_listed(&mut self, down: Vec<Member>) {
         self.members.extend(down);
@@ -57,7 +59,7 @@ impl Snapshot {
         self.departed.retain(|member| find(&self.members, &member.name).is_err());
     }
 
-    /// Removes another member, of which nothing is known any more.
+    /// Removes a peer that the node has forgotten.
     #[doc(hidden)]
     pub fn remove(&mut self, name: &NodeName) {
         if *name != self.local.name {
@@ -93,29 +95,32 @@ impl Snapshot {
         self.members.get(at)
     }
 
-    /// Returns how many members are up, including this node while it runs. Suspected ones count.
+    /// Returns the number of members that are up (alive or suspect), including this node while it
+    /// runs.
     pub fn live(&self) -> usize {
         self.members.len()
     }
 
-    /// Returns how many members are up and not suspected, including this node while it runs.
+    /// Returns the number of members that are up and not suspect, including this node while it
+    /// runs.
     pub fn alive(&self) -> usize {
         self.members.iter().filter(|member| member.state == MemberState::Alive).count()
     }
 
-    /// Returns the member whose process started first. All nodes that see the same members agree on it. A suspected
-    /// member counts until it is down, so that its successor does not begin too early.
+    /// Returns the member whose process started first. Nodes that see the same members agree on the
+    /// result. A suspect member counts until it is down.
     ///
-    /// It can lead if every node of the cluster can do the job. If only some can, let them register a service, and take
-    /// the [oldest](select::oldest) of its [`instances`](Self::instances).
+    /// This is not leader election: during a partition, each side has its own oldest member. Use
+    /// `Cluster::lead` to elect a leader. For the oldest instance of a service, pass its
+    /// [`instances`](Self::instances) to [`select::oldest`].
     ///
-    /// None if this node has stopped and knew no other.
+    /// Returns `None` if this node has stopped and no other member was up.
     pub fn oldest(&self) -> Option<&Member> {
         select::oldest(&self.members)
     }
 
-    /// Returns the running instances of a service on members that are up: first that of this node,
-    /// then the others by name. Those [in doubt](Instance::is_in_doubt) come last.
+    /// Returns the running instances of a service on members that are up. The local instance comes
+    /// first, then the others by name. Instances [in doubt](Instance::is_in_doubt) come last.
     pub fn instances(&self, service: &str) -> Vec<Instance> {
         let mut instances = Vec::new();
         for member in std::iter::once(self.local()).chain(self.others()) {

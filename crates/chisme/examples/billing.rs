@@ -18,7 +18,7 @@ async fn main() -> anyhow::Result<()> {
     let asked_to_end = shutdown_signal();
     let mut args = std::env::args().skip(1);
     let name = args.next().context("usage: billing NAME@HOST PORT [SEED...]")?;
-    let port: u16 = args.next().context("the port of the service is missing")?.parse()?;
+    let port: u16 = args.next().context("missing the service port")?.parse()?;
     let cookie = Cookie::new(&std::env::var("CHISME_COOKIE").context("set CHISME_COOKIE")?)?;
     let mut builder = Cluster::builder(&name).cookie(cookie).tag("zone", "eu-1");
     for seed in args {

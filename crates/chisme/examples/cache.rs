@@ -1,8 +1,10 @@
-//! A cache on several nodes, in front of a store that all of them read and write. A node that
-//! changes a value tells the others by a message, and a node that may have missed messages clears its cache.
-//! While a partition lasts, a cache may be stale.
+//! Distributed cache invalidation: several nodes cache values from a shared store.
 //!
-//! Run it in three terminals, and stop one of them with Ctrl-Z for twenty seconds. Then it catches up.
+//! A node that changes a value publishes an invalidation message, and a node that may have missed
+//! messages clears its cache. During a partition, a cache may be stale.
+//!
+//! Run it in three terminals, and suspend one process with Ctrl-Z for twenty seconds. It catches up
+//! when you resume it.
 //!
 //! ```text
 //! export CHISME_COOKIE=a-long-shared-secret
@@ -63,7 +65,7 @@ async fn main() -> anyhow::Result<()> {
     let asked_to_end = shutdown_signal();
     let mut args = std::env::args().skip(1);
     let folder = args.next().context("usage: cache FOLDER NAME@HOST [SEED...]")?;
-    let name = args.next().context("the name of the node is missing")?;
+    let name = args.next().context("missing the node name")?;
     let cookie = Cookie::new(&std::env::var("CHISME_COOKIE").context("set CHISME_COOKIE")?)?;
     fs::create_dir_all(&folder)?;
     let store = Store(folder.into());

@@ -1,7 +1,6 @@
-//! Measures how fast messages reach all nodes, and whether some are lost. `tests/bench/messages.sh` uses it. It has no other
-//! use.
+//! A benchmark for `tests/bench/messages.sh`: measures broadcast latency and message loss.
 //!
-//! Usage: `chatter NODES`. All nodes run in this process, each with a port of its own on 127.0.0.1.
+//! Usage: `chatter NODES`. All nodes run in this process, each on its own port of 127.0.0.1.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};

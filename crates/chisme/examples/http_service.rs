@@ -1,6 +1,7 @@
 //! A sharded HTTP service. Each customer belongs to one instance, and the others redirect requests to it.
 //!
-//! Run it in two terminals, and ask any of them. `/peers` lists the other one within a second:
+//! Run it in two terminals, and query either instance. `/peers` lists the other instance within a
+//! second:
 //!
 //! ```text
 //! export CHISME_COOKIE=a-long-shared-secret

@@ -1,5 +1,7 @@
-//! A sharded usage counter with its own TCP protocol. Each key has an owner, and counts move when owners change. Limits are
-//! cached on each instance and invalidated by messages. One instance bills.
+//! A sharded usage counter with its own TCP protocol.
+//!
+//! Each key has an owner, and counts move when ownership changes. Limits are cached on each
+//! instance and invalidated by messages. One instance does the billing.
 //!
 //! `tests/testkit/quota.rs` runs this file under turmoil, with partitions, loss and crashes. Only the two socket types differ.
 //!
@@ -66,7 +68,7 @@ async fn main() -> anyhow::Result<()> {
     let asked_to_end = shutdown_signal();
     let mut args = std::env::args().skip(1);
     let name = args.next().context("usage: quota NAME@HOST PORT [SEED...]")?;
-    let port: u16 = args.next().context("the port of the service is missing")?.parse()?;
+    let port: u16 = args.next().context("missing the service port")?.parse()?;
     let cookie = Cookie::new(&std::env::var("CHISME_COOKIE").context("set CHISME_COOKIE")?)?;
     let mut builder = Cluster::builder(&name).cookie(cookie);
     for seed in args {
@@ -104,7 +106,7 @@ pub(crate) async fn call(addr: SocketAddr, request: &str) -> anyhow::Result<Stri
         stream.write_all(format!("{request}\n").as_bytes()).await?;
         let mut answer = String::new();
         stream.read_line(&mut answer).await?;
-        ensure!(!answer.is_empty() && !answer.starts_with("ERR"), "{addr} answers {answer:?}");
+        ensure!(!answer.is_empty() && !answer.starts_with("ERR"), "{addr} replied {answer:?}");
         Ok(answer.trim().to_owned())
     };
     timeout(CALL_TIMEOUT, exchange).await?
@@ -133,7 +135,7 @@ impl Quota {
                 if self.owners.owns(key) {
                     return Ok(self.count_here(verb, key));
                 }
-                let owner = self.other_owner(key).context("no majority answers this instance")?;
+                let owner = self.other_owner(key).context("this instance has no majority")?;
                 call(owner, &format!("HERE {verb} {key}")).await
             }
             // Instances may disagree on the owner, so a request is forwarded only once.

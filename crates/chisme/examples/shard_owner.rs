@@ -1,7 +1,8 @@
-//! Divides 64 shards among up to three nodes that run this program, by [`Cluster::own_keys`].
+//! Distributes 64 shards across up to three nodes, with [`Cluster::own_keys`].
 //!
-//! When a node joins or leaves, only its own shards move. A node that does not reach a second one owns no shard, so a
-//! partition does not give a shard two owners. The example `quota` also moves data.
+//! When a node joins or leaves, only its own shards move. A node that cannot reach a second node
+//! owns no shards, so the minority side of a partition gives its shards up. The `quota` example
+//! also moves data.
 //!
 //! ```text
 //! CHISME_COOKIE=a-long-shared-secret cargo run -p chisme --example shard_owner -- a@127.0.0.1

@@ -1,8 +1,9 @@
-//! A job that one of three nodes runs at a time. [`Cluster::lead`] elects that node, and the store
-//! refuses a leader that was replaced while it was stopped.
+//! A singleton job that runs on one of three nodes. [`Cluster::lead`] elects the node, and the
+//! store uses a fencing token to reject a leader that was replaced while it was suspended.
 //!
-//! Run it in three terminals, and stop the leader with Ctrl-Z for twenty seconds. Another node takes over. When the old
-//! leader continues, it sees that no majority has answered it, or else the store refuses its token.
+//! Run it in three terminals, and suspend the leader with Ctrl-Z for twenty seconds. Another node
+//! takes over. When the old leader resumes, it notices that it has lost its majority, or else the
+//! store rejects its token.
 //!
 //! ```text
 //! export CHISME_COOKIE=a-long-shared-secret
@@ -76,7 +77,7 @@ async fn main() -> anyhow::Result<()> {
     let asked_to_end = shutdown_signal();
     let mut args = std::env::args().skip(1);
     let path = args.next().context("usage: singleton STORE NAME@HOST [SEED...]")?;
-    let name = args.next().context("the name of the node is missing")?;
+    let name = args.next().context("missing the node name")?;
     let cookie = Cookie::new(&std::env::var("CHISME_COOKIE").context("set CHISME_COOKIE")?)?;
     let mut builder = Cluster::builder(&name).cookie(cookie);
     for seed in args {

@@ -1,4 +1,4 @@
-//! Key rotation: replaces the cookie of a running cluster without downtime. Start at [`Keys`].
+//! Zero-downtime key rotation: replaces the cookie of a running cluster. See [`Keys`].
 
 pub use chisme_proto::{KeyId, KeyReport, MAX_ACCEPTED_KEYS, MemberKeys, ParseKeyIdError};
 

@@ -1,6 +1,7 @@
-//! Gossip-based cluster membership for tokio services. Nodes find their first peers through DNS
-//! seeds, disseminate updates and detect failures by SWIM, and authenticate each datagram with a
-//! shared cookie.
+//! Gossip-based cluster membership and service discovery for tokio services.
+//!
+//! Nodes find their first peers through DNS seeds, spread updates and detect failures with SWIM,
+//! and authenticate each datagram with a shared secret, the cookie.
 //!
 //! ```no_run
 //! use chisme::{Cluster, Cookie, Event};
@@ -24,14 +25,20 @@
 //! # }
 //! ```
 //!
-//! # Map
+//! # API overview
 //!
-//! [`Builder`] has the settings and starts a node. [`Cluster`] is the handle to it: it changes tags and services, and
-//! gives the current [`Snapshot`] of members and the [`Events`] that change it. [`ServiceWatch`] follows the instances of
-//! one service, and [`Messages`] tell all members something. [`select`] chooses among members and instances. [`Health`] tells how well this node
-//! reaches others. [`Cluster::lead`] elects a leader, and [`Cluster::own_keys`] divides keys. [`seed`] finds first contacts, [`keys`] rotates the cookie, and [`status`] has diagnostics.
+//! - [`Builder`] configures and starts a node. [`Cluster`] is the handle to the running node.
+//! - [`Snapshot`] is the current membership, and [`Events`] streams its changes.
+//! - [`Cluster::register`] registers a service, and [`ServiceWatch`] tracks its instances.
+//! - [`select`] load-balances and shards across members and instances.
+//! - [`Cluster::publish`] broadcasts a message, and [`Messages`] receives a topic.
+//! - [`Cluster::lead`] elects a leader, and [`Cluster::own_keys`] assigns keys to instances.
+//! - [`seed`] finds the first peers, and [`keys`] rotates the cookie.
+//! - [`Health`] reports this node's connectivity, and [`status`] has diagnostics.
+//! - [`testing`] runs your service under simulated network partitions.
 //!
-//! [`testing`] runs your service under simulated network partitions.
+//! The chisme book (`crates/chisme-book` in the repository) has the tutorial "Embed chisme in a
+//! Rust service". Its page "Guarantees" states what you can rely on, and under which conditions.
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
@@ -87,16 +94,16 @@ pub use cluster::waiting::WaitError;
 pub use coordination::bound::{BoundConflict, CoordinationError, MAX_PARTICIPANTS};
 pub use coordination::leader::{Job, Leader};
 pub use coordination::owners::Owners;
-/// For the program `chisme`.
+/// Internal: used by the `chisme` binary.
 #[doc(hidden)]
 pub use net::address_watch::AddressWatch;
 pub use system::signals::shutdown_signal;
-/// For the program `chisme`.
+/// Internal: used by the `chisme` binary.
 #[doc(hidden)]
 pub use system::thread::in_background;
 pub use view::event::{Event, StopReason};
 
-/// The examples of the guide are tested.
+/// The README examples run as doc tests.
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct Readme;

@@ -1,6 +1,8 @@
-//! All that a node takes from its host: a thread, clocks, randomness, the network and name look-ups.
+//! The platform trait: a node's access to threads, clocks, randomness, the network and name
+//! resolution.
 //!
-//! [`OperatingSystem`] is the real host. `testing` has the simulated ones. Nothing above this module knows which it is.
+//! [`OperatingSystem`] is the real host, and `testing` has the simulated hosts. Higher layers work
+//! the same with either.
 
 use std::fmt::Debug;
 use std::io;

@@ -1,4 +1,4 @@
-//! Diagnostics: the counters of a node, and why it did not reach or accept a peer.
+//! Diagnostics: node counters, and the reasons why a peer was unreachable or rejected.
 
 pub use chisme_proto::{
     ContactReport, ContactResult, Counters, NodeStatus, Refusal, Rejection, VersionRange,

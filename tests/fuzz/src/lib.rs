@@ -1,4 +1,4 @@
-//! A member of a cluster that hears what a fuzzer invents. The datagrams are written from PROTOCOL.md alone.
+//! A member of a cluster that hears what a fuzzer invents. The datagrams are written from protocol.md alone.
 
 pub mod api;
 mod detector;

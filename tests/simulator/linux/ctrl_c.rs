@@ -58,7 +58,7 @@ fn ctrl_c_interrupts_every_command() {
     let (status, err) = interrupted(place.command(&["replay", "split", "--seed", "1"]));
     assert!(status == Some(130) && err.contains("interrupted"), "{status:?} {err}");
     let (status, err) = interrupted(place.command(&["run", "split", "--report", page]));
-    assert!(status == Some(130) && err.contains("the report is not written"), "{status:?} {err}");
+    assert!(status == Some(130) && err.contains("no report was written"), "{status:?} {err}");
     // A long run of a thousand nodes is interrupted, too.
     let short = ScenarioDir::with(SPLIT);
     let long = ["run", "split", "--set", "nodes.count=1000"];

@@ -24,7 +24,7 @@ const COMPARED: u64 = 60_000_000;
 fn copied_link_repeats_a_partition_in_the_file_and_natively() {
     let Some(file) = built_file() else { return };
     let Some(mut first) = open_offline(&url_of(&file)) else { return };
-    first.page.expect("All views are right");
+    first.page.expect("All views are correct");
     first.set("seed", "7");
     first.set("speed", "5");
     first.press("Half");
@@ -56,7 +56,7 @@ fn copied_link_repeats_a_partition_in_the_file_and_natively() {
 fn all_playable_scenarios_have_the_native_history() {
     let Some(file) = built_file() else { return };
     let Some(mut playground) = open_offline(&url_of(&file)) else { return };
-    playground.page.expect("All views are right");
+    playground.page.expect("All views are correct");
     expose_worker(&mut playground);
     let (_server, address) = serve(&[]);
     let offer = request_natively(&address, "/offer", &Value::Null);

@@ -29,7 +29,7 @@ fn buttons_of_the_playground_cause_faults() {
     all.press("Freeze");
     all.page.expect("n3 is frozen.");
     all.press("Freeze");
-    all.page.expect("n3 goes on.");
+    all.page.expect("n3 resumes.");
     all.press("Slow");
     all.page.expect("Slow: n3.");
     all.press("End my faults");
@@ -43,7 +43,7 @@ fn buttons_of_the_playground_cause_faults() {
         all.press(button);
         all.page.expect(&format!("{fault}."));
         all.press("End");
-        all.page.expect(&format!("No longer: {}", fault.replace("Cut", "cut")));
+        all.page.expect(&format!("Ended: {}", fault.replace("Cut", "cut")));
     }
     // A frozen node leaves, too.
     all.press("Freeze");
@@ -67,7 +67,7 @@ fn playground_explains_wrong_views() {
     all.page.expect(": frozen for ");
     let story = all.page.ask(STORY);
     let story = story.as_str().expect("text");
-    assert!(story.contains("n1 (cut off) down.") && !story.contains("it runs"), "{story}");
+    assert!(story.contains("n1 (cut off) down.") && !story.contains("it is running"), "{story}");
     // The nodes that are cut off suspect n6 before the others do.
     assert!(!story.contains("All others suspect n6"), "{story}");
     let colour = |of| format!("getComputedStyle(document.querySelector('{of}')).color");
@@ -105,8 +105,8 @@ fn playground_works_by_keyboard() {
         ("f", "n2 frozen"),
         ("s", "n2 slow"),
         ("c", "n2 cut off"),
-        ("i", "n2 hears nobody"),
-        ("o", "n2 heard by nobody"),
+        ("i", "n2 cut inbound"),
+        ("o", "n2 cut outbound"),
         ("l", "n2 leaving"),
     ] {
         all.page.press_key(key);

@@ -1,4 +1,4 @@
-//! Takes part in leader elections for other programs, as long as they renew their leases.
+//! Runs leader election candidacies on behalf of client programs, as long as they renew their leases.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock, Weak};
@@ -42,9 +42,9 @@ struct Candidacy {
 /// Why a program is no candidate.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CandidacyError {
-    #[error("another program at this agent is a candidate for {0} already")]
+    #[error("another program on this agent is already a candidate for {0}")]
     Held(String),
-    #[error("an agent is a candidate for at most {MAX_CANDIDACIES} jobs")]
+    #[error("an agent can be a candidate for at most {MAX_CANDIDACIES} jobs")]
     TooMany,
     #[error("the agent is leaving its cluster")]
     Closed,

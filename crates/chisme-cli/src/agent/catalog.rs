@@ -1,11 +1,11 @@
-//! The catalog: the services of the cluster, as DNS and the HTTP API answer with them.
+//! The service catalog: the cluster's services as DNS and the HTTP API serve them.
 //!
-//! "I do not know" is not "there is none". The answer follows the state of the node:
+//! An unknown result must not look like an empty one, so the catalog depends on the node's state:
 //!
 //! | state | the catalog |
 //! |---|---|
-//! | joining | is [`Unavailable`], so proxies keep what they have |
-//! | cut off | keeps the members that this node has lost, with their last services, for the stale timeout |
+//! | joining | is [`Unavailable`], so proxies keep their current backends |
+//! | cut off | keeps lost members, with their last known services, for the stale timeout |
 //! | otherwise | lists the services of a member that is down as failing, for the down retention |
 
 use std::collections::BTreeMap;

@@ -1,8 +1,8 @@
-//! Notices that a cookie file has changed, and waits until the cluster can follow.
+//! Detects a changed cookie file, and delays the key rotation until the members accept the new key.
 //!
-//! The files of a cluster do not change at the same moment: Kubernetes takes up to two minutes to update a mounted Secret. So an
-//! agent first only accepts a new cookie, and seals with it once all members accept it. The cookie is never sent, because the old
-//! one may have leaked.
+//! The cookie files of a cluster do not change at the same moment: Kubernetes takes up to two minutes to update a mounted Secret.
+//! So an agent first only accepts a new cookie, and makes it the primary once all members accept it. The cookie is not sent to
+//! other members, because the old one may have leaked.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
@@ -41,7 +41,7 @@ pub(super) async fn accept_and_wait(cluster: &Cluster, cookie: &Cookie) {
         return;
     }
     tracing::info!(
-        "the cookie file has changed: key {key} is accepted, and used once all members accept it"
+        "the cookie file has changed: key {key} is accepted, and becomes the primary key once all members accept it"
     );
     let deadline = Instant::now() + SWITCH_TIMEOUT;
     loop {

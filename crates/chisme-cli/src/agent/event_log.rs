@@ -1,7 +1,7 @@
-//! The latest events of the agent, numbered, for all clients that follow them.
+//! A numbered log of the agent's recent events, which clients stream.
 //!
-//! An event has an id: the session of the node, and the number of the event. A client that has lost its connection
-//! names the last id that it knows, and gets what it has missed.
+//! An event ID consists of the node's session and a sequence number. A client that reconnects sends the last ID it received,
+//! and the log replays the events it missed.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

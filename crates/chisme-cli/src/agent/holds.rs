@@ -1,6 +1,6 @@
-//! What checks outside the registry have found: those that Consul clients have registered.
+//! Holds: the results of health checks that Consul clients registered, which run outside the registry.
 //!
-//! A hold takes a running service out, and never puts one in. So it cannot undo a drain or a pause.
+//! A hold can only take a running service out of rotation, so it cannot undo a drain or a pause.
 
 use std::collections::BTreeMap;
 

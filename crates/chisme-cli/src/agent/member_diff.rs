@@ -1,7 +1,7 @@
 //! Turns the events of the node into member changes, by comparing them with what the event log has reported.
 //!
-//! A reader that has lost events gets a snapshot next. [`MemberDiff`] reports the difference as the changes that were lost. Events
-//! that the snapshot already contains change nothing.
+//! After losing events, a reader receives a snapshot. [`MemberDiff`] derives the lost changes from that snapshot, and ignores
+//! events that the snapshot already reflects.
 
 use std::collections::BTreeMap;
 

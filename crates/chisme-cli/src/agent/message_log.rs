@@ -1,7 +1,7 @@
-//! The last messages that the agent has received, numbered, for all clients that follow them.
+//! A numbered log of recently received messages, which subscribers stream.
 //!
-//! A client that has lost its connection names the last id that it knows, as with events, and gets what it has missed. If
-//! that is not known any more, it is told that messages are missing.
+//! A client that reconnects sends the last ID it received, and the log replays the messages it missed. If the log no longer has
+//! them, the client gets a `missed` event.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Collects the metrics of the process, and prints them in the text format of Prometheus.
+//! Records the process's metrics, and renders them in the Prometheus text format.
 //!
 //! <https://prometheus.io/docs/instrumenting/exposition_formats/#text-based-format> defines the format.
 

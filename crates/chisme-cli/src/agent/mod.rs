@@ -2,14 +2,14 @@
 //!
 //! | subject | modules |
 //! |---|---|
-//! | all that the parts share, and the status report | `state` |
+//! | shared state, and the status report | `state` |
 //! | services with a lease or a health check | `registry`, `supervised_service`, `holds`, `checks`, `timeout` |
 //! | tags and services across a restart or SIGHUP | `store`, `reload`, `record_diff` |
 //! | the services of the cluster, for DNS and the API | `catalog` |
-//! | leader elections for other programs | `candidacies` |
-//! | cookie files that change | `cookie_change` |
-//! | what clients follow | `event_log`, `member_diff`, `message_log` |
-//! | what operators read | `notices`, `metrics` |
+//! | leader election for client programs | `candidacies` |
+//! | key rotation through cookie files | `cookie_change` |
+//! | event and message streams | `event_log`, `member_diff`, `message_log` |
+//! | monitoring | `notices`, `metrics` |
 
 pub(crate) mod candidacies;
 pub(crate) mod catalog;

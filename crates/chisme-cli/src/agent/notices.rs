@@ -1,4 +1,4 @@
-//! Notices for the operator: the latest of each kind, with the number of repetitions.
+//! Operator notices for `chisme status`: the latest of each kind, with a repeat count.
 
 use std::collections::VecDeque;
 use std::time::{Duration, SystemTime};
@@ -27,11 +27,13 @@ pub(super) fn problems(report: &StatusReport) -> Vec<String> {
         problems.push(CUT_OFF_TEXT.to_owned());
     }
     if report.health.is_refused {
-        problems.push("the cluster refuses this node: the latest notice has the reason".to_owned());
+        problems
+            .push("the cluster refuses this node: see the latest notice for the reason".to_owned());
     }
     if report.unanswered > 0 {
-        let mut text =
-            format!("alone, and no seed answers: no node runs there yet, or {WRONG_KEY_HINT}");
+        let mut text = format!(
+            "alone, and no seed answers: no node is running there yet, UDP is blocked, or {WRONG_KEY_HINT}"
+        );
         if report.encrypt == Encryption::Off.as_str() {
             text += " Or the seeds require encryption, and this agent has --encrypt false";
         }
@@ -39,7 +41,7 @@ pub(super) fn problems(report: &StatusReport) -> Vec<String> {
     }
     if has_counted(report, "members_turned_away") || has_counted(report, "members_over_limit") {
         problems.push(
-            "the cluster has more members than --max-members allows: set it higher, alike on all nodes"
+            "the cluster has more members than --max-members allows: raise it to the same value on all nodes"
                 .to_owned(),
         );
     }
@@ -143,7 +145,7 @@ pub(crate) fn describe(event: &Event) -> Option<NoticeText> {
             let whose = if *ours { " (the name of this node)" } else { "" };
             (
                 EventKind::NameConflict,
-                format!("{name}{whose} is held at {holder} and at {claimant}"),
+                format!("{name}{whose} is in use at both {holder} and {claimant}"),
             )
         }
         Event::Refused { peer, by_peer: true, reason } => {
@@ -155,7 +157,7 @@ pub(crate) fn describe(event: &Event) -> Option<NoticeText> {
         Event::Unreached { advertised, .. } => (
             EventKind::Unreached,
             format!(
-                "no member reaches this node at {advertised}, so clients cannot use its services: name an address that leads here by --advertise"
+                "no member reaches this node at {advertised}, so clients cannot use its services: set --advertise to a reachable address of this host"
             ),
         ),
         Event::Rejected { from, reason, count: rejected } => {

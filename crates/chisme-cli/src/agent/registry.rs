@@ -2,8 +2,8 @@
 //!
 //! If a lease expires, the agent deregisters the service. If a check fails, the agent marks the service as failing.
 //!
-//! Several programs may offer the same service at one port, for example two versions during an upgrade. The offer that was
-//! registered last counts until its lease ends.
+//! Several programs may register the same service on one port, for example two versions during an upgrade. The latest
+//! registration applies until its lease ends.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -44,7 +44,7 @@ pub(crate) struct Registry {
 pub(crate) enum ServiceError {
     /// Another program has the id.
     #[error(
-        "a program at port {port} of this node offers {id} already: give a second instance another id, with --id"
+        "{id} is already registered on this node, at port {port}: use --id to give the second instance another ID"
     )]
     Held {
         /// The id of the service.
@@ -54,7 +54,7 @@ pub(crate) enum ServiceError {
     },
     /// The service was registered without a lease. If a program took it over, it would end with the program.
     #[error(
-        "{0} is registered at this node until somebody deregisters it, by the configuration file or by a request without a lease"
+        "{0} is registered on this node without a lease, by the configuration file or a request: deregister it first"
     )]
     Permanent(String),
     /// The program has no lease of the service, or it is not the only one.
@@ -298,7 +298,7 @@ impl Registry {
                 None => self.put(service, None).await,
             };
             if let Err(error) = published {
-                tracing::warn!("the result of a check cannot be published: {error}");
+                tracing::warn!("cannot publish a health check result: {error}");
             }
         }
     }
@@ -361,11 +361,11 @@ impl Registry {
         let mut supervised = self.supervised.lock().await;
         let Some(service) = supervised.get_mut(id) else { return };
         match &result {
-            Ok(_) => tracing::info!("the service {id} works"),
+            Ok(_) => tracing::info!("the service {id} is healthy"),
             Err(reason) if !service.has_worked => {
-                tracing::info!("the service {id} does not answer its check yet: {reason}");
+                tracing::info!("the service {id} has not passed its health check yet: {reason}");
             }
-            Err(reason) => tracing::warn!("the check of the service {id} fails: {reason}"),
+            Err(reason) => tracing::warn!("the service {id} failed its health check: {reason}"),
         }
         service.has_worked |= result.is_ok();
         service.this_offer_has_worked |= result.is_ok();
@@ -374,7 +374,7 @@ impl Registry {
         }
         service.failure = result.err();
         if let Err(error) = self.publish(service).await {
-            tracing::warn!("the result of this check cannot be published: {error}");
+            tracing::warn!("cannot publish the health check result: {error}");
         }
         if service.failure.is_some()
             && let Some(until) = service.earlier_version_until()

@@ -1,4 +1,4 @@
-//! Applies changed settings to the running node: all of them after SIGHUP, and the cookies when their files change.
+//! Configuration reload: applies the reloadable settings on SIGHUP, and the cookies when their files change.
 
 use std::fs;
 use std::path::Path;
@@ -72,7 +72,7 @@ impl Reloader {
                 // The files have changed again meanwhile.
                 _ if self.cookie_versions != FileVersions::of(&files) => {}
                 Ok(cookies) => return cookies,
-                Err(problem) => tracing::error!("the cookie in use stays: {problem}"),
+                Err(problem) => tracing::error!("keeping the current cookie: {problem}"),
             }
         }
     }
@@ -115,7 +115,7 @@ impl Reloader {
             until_written(&path).await;
         }
         if let Err(problem) = self.try_reload(state).await {
-            tracing::error!("SIGHUP: nothing is changed: {problem:#}");
+            tracing::error!("SIGHUP: reload failed, keeping the current settings: {problem:#}");
         }
     }
 
@@ -123,7 +123,7 @@ impl Reloader {
         let settings = Settings::load(&self.settings.sources.words)?;
         if let Some(lost) = settings.sources.file.lost_since(&self.settings.sources.file) {
             bail!(
-                "the configuration file has lost {lost}: complete it, or restart the agent if this is on purpose"
+                "the configuration file no longer has {lost}: fix the file, or restart the agent if this is intended"
             );
         }
         self.adopt_saved_cookie();
@@ -149,12 +149,12 @@ impl Reloader {
             tracing::info!("SIGHUP: the seeds are now {:?}", settings.seeds);
         }
         if !(has_new_record || has_new_cookies || has_new_encryption || has_new_seeds) {
-            tracing::info!(
-                "SIGHUP: neither cookie nor encryption, seeds, tags or services have changed"
-            );
+            tracing::info!("SIGHUP: no changes to the cookie, encryption, seeds, tags or services");
         }
         for key in self.settings.restart_needed(&settings) {
-            tracing::warn!("SIGHUP: `{key}` has changed, too: restart the agent to use it");
+            tracing::warn!(
+                "SIGHUP: `{key}` has changed, but cannot be reloaded: restart the agent to apply it"
+            );
         }
         cluster.refresh_seeds().await?;
 
@@ -184,7 +184,7 @@ impl Reloader {
         }
         has_changed |= self.apply_checked_services(settings, state).await;
         if has_changed {
-            tracing::info!("SIGHUP: the tags and services of the file are read anew");
+            tracing::info!("SIGHUP: reloaded the tags and services from the configuration file");
         }
         Ok(has_changed)
     }
@@ -202,7 +202,7 @@ impl Reloader {
         }
         if !has_new_primary && self.is_replaced(cluster).await {
             tracing::warn!(
-                "{cause}: the accepted cookies stay as they are: a member has changed the cookie, and the {} still has the old one; put the new one there first",
+                "{cause}: keeping the accepted cookies: a member has changed the cookie, and the {} still has the old one; put the new one there first",
                 cookies.primary.origin
             );
             return Ok(true);
@@ -211,7 +211,7 @@ impl Reloader {
         let accepted = cookies.accepted.iter().map(|found| found.cookie.clone()).collect();
         cluster.keys().set_cookie(cookies.primary.cookie.clone(), accepted).await?;
         cookies.log_origins();
-        tracing::info!("{cause}: the cookies are read anew ({})", cookies.primary.origin);
+        tracing::info!("{cause}: reloaded the cookies ({})", cookies.primary.origin);
         Ok(true)
     }
 
@@ -239,9 +239,7 @@ impl Reloader {
         for (name, offer) in added_or_changed(&self.settings.checked, &settings.checked) {
             has_changed = true;
             if let Err(problem) = state.services.register_from_file(&name, offer).await {
-                tracing::error!(
-                    "SIGHUP: the service {name} of the file is not registered: {problem}"
-                );
+                tracing::error!("SIGHUP: cannot register the configured service {name}: {problem}");
             }
         }
         has_changed

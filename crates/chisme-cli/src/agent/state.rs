@@ -99,7 +99,7 @@ impl Origins {
     /// Describes the cookie of a key.
     fn of_key(&self, key: &KeyId) -> String {
         match self.keys.get(key) {
-            None => "a cookie that a member has sent".to_owned(),
+            None => "a cookie received from a member".to_owned(),
             Some(KeyOrigin { cookie, is_replaced: true }) => format!("an earlier {cookie}"),
             Some(KeyOrigin { cookie, is_replaced: false }) => cookie.clone(),
         }

@@ -1,8 +1,7 @@
 //! Persists the tags and services of the agent across a restart.
 //!
-//! A restart is like a reload of the configuration file that takes longer. The next agent keeps what was set at run time, and
-//! applies what has changed in the configuration file since. The saved file is in the runtime directory, which is empty when
-//! the host has restarted.
+//! A restart behaves like a configuration reload: the new agent keeps what was set at run time, and applies the changes made to
+//! the configuration file since. The state file is in the runtime directory, so it does not survive a reboot.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -87,7 +86,7 @@ impl StoredState {
         let present = self.present.record();
         let edits = edits(&self.file.record(), new_file, &present);
         present.edited(RecordEdit::All(edits)).unwrap_or_else(|error| {
-            tracing::error!("what was set before the restart is lost: {error}");
+            tracing::error!("cannot restore the saved tags and services: {error}");
             new_file.clone()
         })
     }

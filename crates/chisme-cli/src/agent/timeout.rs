@@ -1,7 +1,6 @@
-//! A timeout that counts only time in which the agent runs, for health checks and leases.
+//! A timeout for health checks and leases that only counts time during which the agent runs.
 //!
-//! While the agent is frozen or overloaded, it cannot read the response to a check or the renewal of a lease. That says
-//! nothing about the service.
+//! A frozen or overloaded agent cannot read a check response or a lease renewal, and that must not count against the service.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! A cookie as text, in a flag or in a request. It is wiped on drop, and no error or `Debug` output shows it.
+//! A cookie passed as text in a flag or a request. It is zeroized on drop, and redacted in errors and `Debug` output.
 
 use std::fmt;
 

@@ -17,7 +17,7 @@ pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Duration
     })
 }
 
-/// The same for a duration that may be missing.
+/// Like the parent module, for an optional duration.
 pub(crate) mod optional {
     use std::time::Duration;
 

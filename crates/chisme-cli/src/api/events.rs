@@ -15,7 +15,7 @@ pub(crate) struct EventLine {
     /// `cut_off`, `reconnected`, `name_conflict`, `refused`, `unreached`, `rejected`, `lagged` or `stopped`. Later versions may add others.
     #[cfg_attr(test, schema(value_type = String))]
     pub(crate) event: EventKind,
-    /// The member that it is about, if any.
+    /// The member that the event concerns, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schema(nullable = false))]
     pub(crate) peer: Option<String>,
@@ -25,7 +25,7 @@ pub(crate) struct EventLine {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schema(nullable = false))]
     pub(crate) detail: Option<String>,
-    /// Why the member is down. Only the event `down` has it.
+    /// Why the member is down. Present only in `down` events.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schema(nullable = false))]
     pub(crate) down_cause: Option<DownCause>,
@@ -36,7 +36,7 @@ pub(crate) struct EventLine {
 #[serde(rename_all = "snake_case")]
 pub(crate) enum EventKind {
     // Members
-    /// The node of the agent is ready.
+    /// The agent's node is ready.
     Ready,
     Up,
     Suspect,
@@ -46,12 +46,12 @@ pub(crate) enum EventKind {
     Left,
     /// The addresses, tags or services of a member have changed.
     Updated,
-    /// A member with services is up, but does not answer this agent directly.
+    /// A member with services is up, but this agent cannot reach it directly.
     Unreachable,
     Reachable,
 
     // The node of the agent
-    /// The present view. A client starts with it if it knows no earlier event.
+    /// The current membership. Sent first to a client that does not resume from an earlier event.
     Snapshot,
     CutOff,
     Reconnected,
@@ -63,7 +63,7 @@ pub(crate) enum EventKind {
     Lagged,
     Stopped,
 
-    /// An agent of a later version may have others.
+    /// An event kind from a later agent version.
     #[serde(untagged)]
     Other(String),
 }
@@ -79,6 +79,6 @@ impl std::fmt::Display for EventKind {
 #[derive(Clone, Debug, Deserialize)]
 #[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub(crate) struct EventsStart {
-    /// Start with up to so many past events, and not with the present view.
+    /// Start with up to this many past events instead of a snapshot.
     pub(crate) past: Option<usize>,
 }

@@ -1,4 +1,4 @@
-//! The definition of a health check, as flags, the configuration file and the API write it. `agent/checks` runs it.
+//! Health check definitions, as given in flags, the configuration file and the API. `agent/checks` runs them.
 
 use std::fmt;
 use std::num::NonZeroU16;
@@ -14,24 +14,24 @@ const MAX_CHECK_BYTES: usize = 2048;
 /// The maximum length of the name of a gRPC service. A longer one would need two bytes for its length.
 const MAX_GRPC_SERVICE_BYTES: usize = 127;
 
-/// A way to test whether a service works.
+/// What a health check tests.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub(crate) enum Check {
-    /// A GET request has an answer with a status from 200 to 399.
+    /// A GET request returns a status from 200 to 399.
     Http(Uri),
-    /// A TCP connection opens at the address and the port that the service publishes.
+    /// A TCP connection to the service's published address and port succeeds.
     Port,
-    /// A TCP connection to `HOST:PORT` opens.
+    /// A TCP connection to `HOST:PORT` succeeds.
     Tcp(String),
-    /// The health protocol of gRPC says SERVING.
+    /// The gRPC health checking protocol reports SERVING.
     Grpc {
         /// `HOST:PORT`.
         server: String,
-        /// The service to ask for. If it is empty, the whole server is meant.
+        /// The gRPC service to check. If empty, the whole server is checked.
         service: String,
     },
-    /// A shell command ends with status 0.
+    /// A shell command exits with status 0.
     Command(String),
 }
 
@@ -44,12 +44,12 @@ pub(crate) struct CheckPlan {
     /// `exec:` on the Unix socket only.
     #[cfg_attr(test, schema(value_type = String))]
     pub(crate) target: Check,
-    /// The longest time from a successful check to the end of the next one. So a failure is noticed within it, even if
-    /// the service hangs. A `timeout` of more than half the interval prolongs that.
+    /// The maximum time from a successful check to the end of the next check. A failure is detected within this time, even if
+    /// the service hangs. A `timeout` of more than half the interval extends it.
     #[serde(default = "two_seconds", with = "crate::api::duration")]
     #[cfg_attr(test, schema(value_type = String, default = "2s"))]
     pub(crate) interval: Duration,
-    /// A check that takes longer has failed. Default: 1s, or half of a shorter interval.
+    /// A check that takes longer fails. Default: 1s, or half the interval if that is shorter.
     #[serde(
         default,
         with = "crate::api::duration::optional",
@@ -57,14 +57,14 @@ pub(crate) struct CheckPlan {
     )]
     #[cfg_attr(test, schema(value_type = Option<String>, nullable = false))]
     pub(crate) timeout: Option<Duration>,
-    /// Whether an https check accepts any certificate.
+    /// Whether an HTTPS check skips certificate verification.
     #[serde(default)]
     pub(crate) tls_skip_verify: bool,
-    /// How many checks in a row must succeed until the service runs.
+    /// The number of consecutive successes before the service counts as running.
     #[serde(default = "one_check")]
     #[cfg_attr(test, schema(value_type = u16, minimum = 1, default = 1))]
     pub(crate) rise: NonZeroU16,
-    /// How many checks in a row must fail until the service is taken out.
+    /// The number of consecutive failures before the service counts as failing.
     #[serde(default = "one_check")]
     #[cfg_attr(test, schema(value_type = u16, minimum = 1, default = 1))]
     pub(crate) fall: NonZeroU16,
@@ -91,7 +91,7 @@ impl From<Check> for CheckPlan {
     }
 }
 
-/// The text is not a check that this program can do.
+/// The text is not a supported health check.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum ParseCheckError {
     #[error(
@@ -102,7 +102,7 @@ pub(crate) enum ParseCheckError {
         "the check has {0} bytes, and at most {MAX_CHECK_BYTES} are allowed: put a long command into a script"
     )]
     TooLong(usize),
-    #[error("this program was built without checks of gRPC: build it with `--features grpc`")]
+    #[error("this build does not support gRPC checks: rebuild with `--features grpc`")]
     WithoutGrpc,
 }
 

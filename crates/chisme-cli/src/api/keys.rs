@@ -5,37 +5,37 @@ use serde::{Deserialize, Serialize};
 
 use super::cookie_text::CookieText;
 
-/// The request to accept the key of another cookie, for all members.
+/// A request to install the key of a new cookie on all members.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct NewKey {
-    /// The cookie. Without it, the agent makes a random one.
+    /// The cookie. If absent, the agent generates a random cookie.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schema(value_type = Option<String>, nullable = false))]
     pub(crate) cookie: Option<CookieText>,
 }
 
-/// How members use a key from now on: they accept it, they seal with it, or they seal with it and reject all others.
+/// How members use a key from now on: accept it, send with it, or send with it and reject all other keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "step", rename_all = "lowercase")]
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) enum KeyStep {
-    /// They accept it.
+    /// Members accept the key.
     Accept,
-    /// They seal with it.
+    /// Members send with the key.
     Seal,
-    /// They seal with it, and reject all others.
+    /// Members send with the key, and reject all other keys.
     Only,
 }
 
-/// The key of a new cookie, and the keys that the members have now.
+/// The key of a new cookie, and the current keys of each member.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct AddedKey {
-    /// The id of the key: 8 hexadecimal digits.
+    /// The key ID: 8 hexadecimal digits.
     pub(crate) key: String,
-    /// All members, the agent included.
+    /// All members, including the agent.
     pub(crate) members: Vec<MemberKeysRow>,
 }
 
@@ -43,12 +43,12 @@ pub(crate) struct AddedKey {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(utoipa::ToSchema), schema(as = MemberKeys))]
 pub(crate) struct MemberKeysRow {
-    /// Its name.
+    /// The member's name.
     pub(crate) name: String,
-    /// The ids of the keys that open its datagrams, the one that seals first. Null if it has not answered.
+    /// The IDs of the keys that the member accepts, primary key first. Null if the member did not respond.
     #[cfg_attr(test, schema(required))]
     pub(crate) keys: Option<Vec<String>>,
-    /// Whether its next start finds the cookie with which it seals.
+    /// Whether the member will still have its primary cookie after a restart.
     pub(crate) saved: bool,
 }
 

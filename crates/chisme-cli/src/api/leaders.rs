@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// The agent ends a candidacy that is not renewed for this time. So a leader's work must have stopped this long after it sent
-/// its last successful request.
+/// The agent ends a candidacy that is not renewed within this time. A leader must therefore have stopped its work this long
+/// after sending its last successful request.
 pub(crate) const CANDIDACY_TTL: Duration = Duration::from_millis(2_500);
 
 /// The election for one job.
@@ -13,13 +13,13 @@ pub(crate) const CANDIDACY_TTL: Duration = Duration::from_millis(2_500);
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct Job {
     pub(crate) name: String,
-    /// The name of the member that leads. Null if none does.
+    /// The name of the leader. Null if there is none.
     pub(crate) leader: Option<String>,
-    /// The names of the candidates, in the order in which they would lead.
+    /// The names of the candidates, in order of succession.
     pub(crate) candidates: Vec<String>,
-    /// How many candidates a leader needs, itself included.
+    /// The number of candidates that a leader needs, including itself.
     pub(crate) majority: usize,
-    /// What is wrong with `max_candidates`.
+    /// A problem with `max_candidates`, as human-readable text.
     pub(crate) conflict: Option<String>,
 }
 
@@ -35,16 +35,16 @@ impl From<chisme::Job> for Job {
     }
 }
 
-/// Begins or renews a candidacy.
+/// A request to start or renew a candidacy.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct CandidacyRequest {
-    /// The most candidates that can run at once, from 1 to 256. A leader needs a majority of this number.
+    /// The maximum number of simultaneous candidates, from 1 to 256. A leader needs a majority of this number.
     pub(crate) max_candidates: usize,
 }
 
-/// The role of a candidate. After `leading`, any other answer ends the term.
+/// The role of a candidate. After `leading`, any other response ends the term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[cfg_attr(test, derive(utoipa::ToSchema))]

@@ -14,11 +14,11 @@ pub(crate) struct ConnectRequest {
     pub(crate) peer: String,
 }
 
-/// The result of a connect.
+/// The result of a connect request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(utoipa::ToSchema), schema(as = Connected))]
 pub(crate) struct ConnectAnswer {
-    /// Whether a peer was joined or already was a member.
+    /// Whether a peer was joined or was already a member.
     pub(crate) connected: bool,
     /// The result for each address.
     pub(crate) contacts: Vec<ContactRow>,
@@ -37,7 +37,7 @@ pub(crate) struct ContactRow {
     pub(crate) addr: SocketAddr,
     /// `joined`, `already_known`, `ourselves`, `somebody_else`, `refused`, `no_answer` or `not_allowed`.
     pub(crate) result: String,
-    /// The result as text for the user.
+    /// The result as human-readable text.
     pub(crate) detail: String,
 }
 
@@ -50,7 +50,7 @@ pub(crate) struct PingRequest {
     pub(crate) name: String,
 }
 
-/// A member that is down and will not return.
+/// A down member to remove for good.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[cfg_attr(test, derive(utoipa::ToSchema))]
@@ -78,7 +78,7 @@ pub(crate) struct PingAnswer {
 #[serde(deny_unknown_fields)]
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct BlockRequest {
-    /// The addresses. An empty list ends the block.
+    /// The addresses. An empty list lifts the block.
     #[cfg_attr(test, schema(value_type = Vec<String>))]
     pub(crate) addrs: Vec<SocketAddr>,
 }

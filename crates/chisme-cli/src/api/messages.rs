@@ -2,16 +2,16 @@
 
 use serde::{Deserialize, Serialize};
 
-/// A message, or the news that some are missing: a line of `chisme subscribe --json`, and the data of a server-sent event.
+/// A message, or a notice of missed messages: a line of `chisme subscribe --json`, and the data of a server-sent event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(utoipa::ToSchema), schema(as = Message))]
 pub(crate) struct MessageLine {
     pub(crate) event: MessageEvent,
-    /// The member that has sent the message. Absent if messages are missing, because they may be of any member.
+    /// The sender. Absent in `missed` events, because the missed messages may come from any member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schema(nullable = false))]
     pub(crate) from: Option<String>,
-    /// Absent if messages are missing, because they may be of any topic.
+    /// The topic. Absent in `missed` events, because the missed messages may belong to any topic.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schema(nullable = false))]
     pub(crate) topic: Option<String>,
@@ -44,6 +44,6 @@ impl MessageEvent {
 #[serde(deny_unknown_fields)]
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct PublishRequest {
-    /// The content, up to 16 KiB with the topic.
+    /// The payload. Payload and topic together are limited to 16 KiB.
     pub(crate) data: String,
 }

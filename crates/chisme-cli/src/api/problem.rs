@@ -2,10 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The answer to a request that failed.
+/// The body of an error response.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct Problem {
-    /// The reason, as text for the user.
+    /// A human-readable error message.
     pub(crate) error: String,
 }

@@ -1,4 +1,4 @@
-//! What a tag selects. DNS and the Consul API both ask here.
+//! Matches services by tag, for both DNS and the Consul API.
 
 use chisme::Service;
 

@@ -14,47 +14,47 @@ use super::health_check::CheckPlan;
 #[serde(deny_unknown_fields)]
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct Offer {
-    /// Its name. Default: the one in the path.
+    /// The service name. Default: the name in the path.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schema(nullable = false))]
     pub(crate) name: Option<String>,
-    /// Tells it from other instances on this node, and names it in later requests. Default: the name in the path.
+    /// The instance ID, which is unique on this node and identifies the instance in later requests. Default: the name in the path.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schema(nullable = false))]
     pub(crate) id: Option<String>,
     /// An IP address or a host name. Default: the addresses of the node.
     #[serde(default)]
     pub(crate) address: String,
-    /// Tags that select it in DNS and in the Consul API.
+    /// Tags for filtering in DNS and the Consul API.
     #[serde(default)]
     pub(crate) tags: Vec<String>,
-    /// Its port.
+    /// The service's port.
     #[cfg_attr(test, schema(maximum = 65535))]
     pub(crate) port: u16,
-    /// Its version. Free text.
+    /// The service's version, as free text.
     #[serde(default)]
     pub(crate) version: String,
     /// `starting`, `running`, `draining` or `paused`.
     #[serde(default = "running", with = "as_text")]
     #[cfg_attr(test, schema(value_type = String))]
     pub(crate) status: ServiceStatus,
-    /// Its weight in weighted selection.
+    /// The instance's weight in weighted selection.
     #[serde(default = "one")]
     #[cfg_attr(test, schema(maximum = 65535))]
     pub(crate) weight: u16,
-    /// Free text by key.
+    /// Free-form key-value metadata.
     #[serde(default)]
     pub(crate) metadata: BTreeMap<String, String>,
-    /// The agent deregisters the service if this time passes without another such request.
+    /// The lease: the agent deregisters the service unless the request is repeated within this time.
     #[serde(
         default,
         with = "crate::api::duration::optional",
         skip_serializing_if = "Option::is_none"
     )]
-    /// A time such as 10s. If it passes without another such request, the agent deregisters the service.
+    /// The lease, such as 10s: the agent deregisters the service unless the request is repeated within this time.
     #[cfg_attr(test, schema(value_type = Option<String>, nullable = false))]
     pub(crate) ttl: Option<Duration>,
-    /// How the agent finds out whether the service works.
+    /// The service's health check.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schema(nullable = false))]
     pub(crate) check: Option<CheckPlan>,
@@ -100,12 +100,12 @@ impl Offer {
     }
 }
 
-/// The query of changes of `/v1/services/{name}`.
+/// The query parameters of write requests to `/v1/services/{name}`.
 #[derive(Clone, Debug, Deserialize)]
 #[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub(crate) struct Owner {
-    /// A random text that tells this program from others with a lease of the same service. While one of them keeps the
-    /// service, the others can neither drain nor deregister it. Requests without an owner always can.
+    /// A random string that distinguishes this program from others that hold a lease on the same service. While one owner keeps
+    /// the service registered, other owners cannot drain or deregister it. Requests without an owner are exempt from this rule.
     pub(crate) owner: Option<String>,
 }
 
@@ -118,7 +118,7 @@ pub(crate) struct StatusChange {
     #[serde(with = "as_text")]
     #[cfg_attr(test, schema(value_type = String))]
     pub(crate) status: ServiceStatus,
-    /// Whether the service has its former status again when the agent has restarted.
+    /// Whether the service returns to its previous status when the agent restarts.
     #[serde(default)]
     pub(crate) until_restart: bool,
 }

@@ -11,13 +11,13 @@ use serde::{Deserialize, Serialize};
 use super::events::EventKind;
 use super::time::rfc3339;
 
-/// Whether the agent is ready: the answer of `/ready`.
+/// The agent's readiness: the response of `/ready`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct Readiness {
-    /// Whether it is ready.
+    /// Whether the agent is ready.
     pub(crate) ready: bool,
-    /// The reason, as text for the user.
+    /// The reason, as human-readable text.
     pub(crate) reason: String,
 }
 
@@ -25,33 +25,33 @@ pub(crate) struct Readiness {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(utoipa::ToSchema), schema(as = Status))]
 pub(crate) struct StatusReport {
-    /// Its name.
+    /// The node name.
     pub(crate) name: String,
-    /// The name of its cluster.
+    /// The cluster name.
     pub(crate) cluster: String,
-    /// Its process id.
+    /// The process ID.
     pub(crate) pid: u32,
-    /// Its session, in hexadecimal digits.
+    /// The session ID, in hexadecimal.
     pub(crate) session: String,
-    /// Its version.
+    /// The agent's version.
     pub(crate) version: String,
-    /// Seconds since its start.
+    /// The uptime in seconds.
     pub(crate) uptime_s: u64,
-    /// Its `--dns-ttl`, in seconds.
+    /// The `--dns-ttl` setting, in seconds.
     pub(crate) dns_ttl_s: u64,
-    /// The addresses that it is bound to.
+    /// The bound addresses.
     #[cfg_attr(test, schema(value_type = Vec<String>))]
     pub(crate) bound: Vec<SocketAddr>,
-    /// The addresses that it advertises.
+    /// The advertised addresses.
     #[cfg_attr(test, schema(value_type = Vec<String>))]
     pub(crate) advertised: Vec<SocketAddr>,
-    /// The origin of its cookie, never the cookie itself.
+    /// Where the cookie comes from. Does not contain the cookie.
     pub(crate) cookie: String,
-    /// Its `--encrypt` setting: `false`, `true` or `required`.
+    /// The `--encrypt` setting: `false`, `true` or `required`.
     pub(crate) encrypt: String,
-    /// The keys that open datagrams, the one that seals first.
+    /// The accepted keys, primary key first.
     pub(crate) keys: Vec<KeyRow>,
-    /// How well the agent is connected.
+    /// The agent's connectivity to the cluster.
     pub(crate) health: Health,
     /// Why the agent is not ready. Absent if it is ready.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -63,16 +63,16 @@ pub(crate) struct StatusReport {
     pub(crate) down: usize,
     /// The number of members that have left.
     pub(crate) left: usize,
-    /// The origin of the seed setting.
+    /// Where the seed setting comes from.
     pub(crate) seeds_from: String,
     /// The status of each seed.
     pub(crate) seeds: Vec<SeedRow>,
     /// The number of seed addresses that belong to other nodes, if the agent has no members and no
     /// seed answers. Otherwise 0.
     pub(crate) unanswered: usize,
-    /// The number of dropped datagrams by reason, without reasons that have none.
+    /// The number of dropped datagrams by reason. Reasons with a count of zero are omitted.
     pub(crate) rejections: BTreeMap<String, u64>,
-    /// The present problems, as text for the operator.
+    /// The current problems, as human-readable text.
     #[serde(default)]
     #[cfg_attr(test, schema(required))]
     pub(crate) problems: Vec<String>,
@@ -82,19 +82,19 @@ pub(crate) struct StatusReport {
     pub(crate) counters: BTreeMap<String, u64>,
 }
 
-/// A key that opens datagrams.
+/// A key that the agent accepts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(utoipa::ToSchema), schema(as = Key))]
 pub(crate) struct KeyRow {
-    /// Its id: 8 hexadecimal digits.
+    /// The key ID: 8 hexadecimal digits.
     pub(crate) key: String,
-    /// The origin of its cookie, never the cookie itself.
+    /// Where the key's cookie comes from. Does not contain the cookie.
     pub(crate) cookie: String,
-    /// Whether the agent seals with it.
+    /// Whether this is the primary key, with which the agent sends.
     pub(crate) seals: bool,
-    /// Whether the agent also encrypts the datagrams that it seals with it.
+    /// Whether the agent also encrypts the datagrams that it sends with this key.
     pub(crate) encrypts: bool,
-    /// When it last opened a datagram: RFC 3339, UTC.
+    /// When the key last authenticated a received datagram: RFC 3339, UTC.
     #[cfg_attr(test, schema(required))]
     pub(crate) last_used: Option<String>,
 }
@@ -103,21 +103,21 @@ pub(crate) struct KeyRow {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(utoipa::ToSchema), schema(as = Seed))]
 pub(crate) struct SeedRow {
-    /// The seed as the user wrote it.
+    /// The seed as configured.
     pub(crate) source: String,
-    /// The DNS name with the search domain in which it was found, or else all full names that were tried.
+    /// The DNS name that resolved, including its search domain, or else all fully qualified names that were tried.
     pub(crate) full_names: Vec<String>,
     /// `not_asked`, `found`, `no_such_name`, `no_data`, `server_failure`, `timeout`, `not_allowed`, `failed` or `unknown`.
     pub(crate) last: String,
-    /// The result as text for the user.
+    /// The result as human-readable text.
     pub(crate) detail: String,
-    /// When the last look-up ended: RFC 3339, UTC.
+    /// When the last lookup finished: RFC 3339, UTC.
     #[cfg_attr(test, schema(required))]
     pub(crate) at: Option<String>,
-    /// The addresses in use, from the last successful look-up.
+    /// The addresses in use, from the last successful lookup.
     #[cfg_attr(test, schema(value_type = Vec<String>))]
     pub(crate) contacts: Vec<SocketAddr>,
-    /// When another node last answered at one of these addresses: RFC 3339, UTC.
+    /// When another node last responded at one of these addresses: RFC 3339, UTC.
     #[cfg_attr(test, schema(required))]
     pub(crate) answered: Option<String>,
 }
@@ -126,15 +126,15 @@ pub(crate) struct SeedRow {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(crate) struct Notice {
-    /// When it last happened: RFC 3339, UTC.
+    /// When the event last occurred: RFC 3339, UTC.
     #[cfg_attr(test, schema(format = DateTime))]
     pub(crate) at: String,
-    /// Its event: `refused`, `name_conflict`, `unreached`, `rejected`, `cut_off` or `reconnected`.
+    /// The event kind: `refused`, `name_conflict`, `unreached`, `rejected`, `cut_off` or `reconnected`.
     #[cfg_attr(test, schema(value_type = String))]
     pub(crate) kind: EventKind,
-    /// The text for the operator.
+    /// The human-readable text.
     pub(crate) text: String,
-    /// How often it happened.
+    /// The number of occurrences.
     pub(crate) count: u64,
 }
 
@@ -156,7 +156,7 @@ impl SeedRow {
     /// Returns the row for `status`.
     pub(crate) fn of(status: &SeedStatus) -> Self {
         let (last, detail) = match &status.last {
-            SeedOutcome::NotAsked => ("not_asked", "not asked yet".to_owned()),
+            SeedOutcome::NotAsked => ("not_asked", "not resolved yet".to_owned()),
             SeedOutcome::Found(1) => ("found", "1 address".to_owned()),
             SeedOutcome::Found(n) => ("found", format!("{n} addresses")),
             SeedOutcome::Failed(error) => (seed_error_word(error), error.to_string()),

@@ -1,4 +1,4 @@
-//! A candidacy that lasts as long as a command runs.
+//! Holds the leader election candidacy of `chisme run --leader`, and renews its lease.
 
 use std::time::Duration;
 
@@ -56,7 +56,7 @@ impl<'a> Candidacy<'a> {
                 }
                 Err(error) => match error.downcast_ref() {
                     Some(ClientError::Invalid(why)) => return Err(UsageError::new(why)),
-                    _ => format!("no candidate for {}: {error:#}", self.job),
+                    _ => format!("cannot become a candidate for {}: {error:#}", self.job),
                 },
             };
             if status != printed {
@@ -78,10 +78,10 @@ impl<'a> Candidacy<'a> {
             sleep(RENEW_INTERVAL).await;
             match timeout_at(deadline, self.renew()).await {
                 Ok(Ok(Role::Leading)) => {}
-                Ok(Ok(Role::Deposed)) => return "no majority answers this node".to_owned(),
+                Ok(Ok(Role::Deposed)) => return "this node cannot reach a majority".to_owned(),
                 Ok(Ok(Role::Waiting)) => return "the agent has ended the candidacy".to_owned(),
                 Ok(Err(error)) => return format!("{error:#}"),
-                Err(_) => return "the agent does not answer".to_owned(),
+                Err(_) => return "the agent is not responding".to_owned(),
             }
         }
     }

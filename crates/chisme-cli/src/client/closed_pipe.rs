@@ -1,4 +1,4 @@
-//! Notices that nobody reads the output of a command any more.
+//! Detects that the reader of stdout has closed the pipe.
 
 use std::io;
 

@@ -38,7 +38,7 @@ pub(crate) struct Client {
 #[non_exhaustive]
 pub(crate) enum ClientError {
     /// No process listens on the socket.
-    #[error("no agent answers at {}: {source}", .socket.display())]
+    #[error("no agent is listening at {}: {source}", .socket.display())]
     NoAgent {
         /// The control socket.
         socket: PathBuf,
@@ -58,7 +58,7 @@ pub(crate) enum ClientError {
     #[error("{0}")]
     Invalid(String),
     /// The answer was not valid or was cut short.
-    #[error("the agent's answer cannot be used: {0}")]
+    #[error("invalid response from the agent: {0}")]
     BadResponse(String),
 }
 
@@ -199,7 +199,7 @@ impl EventStream {
                     .map_err(|e| ClientError::BadResponse(e.to_string()));
             }
             if self.unread.len() > MAX_RESPONSE_BYTES {
-                return Err(ClientError::BadResponse("a line without an end".to_owned()));
+                return Err(ClientError::BadResponse("event line too long".to_owned()));
             }
             match self.body.frame().await {
                 // If the agent is killed, the stream ends with an error.

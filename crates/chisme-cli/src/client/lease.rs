@@ -1,4 +1,4 @@
-//! A service that stays registered as long as a command runs.
+//! Keeps a service registered under a lease while a command runs.
 
 use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
@@ -57,7 +57,7 @@ impl<'a> Registration<'a> {
             };
             if problem != printed_problem {
                 if problem.is_empty() {
-                    notice(&format!("{} is registered now", self.name));
+                    notice(&format!("{} is now registered", self.name));
                 } else {
                     notice(&format!("{} is not registered: {problem}", self.name));
                 }

@@ -1,7 +1,8 @@
-//! The client side of the API: the commands that query a running agent, and what they share.
+//! The API client, and the commands that query or control a running agent.
 //!
-//! `connection` talks HTTP over the control socket, and `requests` has a method for each operation. `lease` keeps a service
-//! registered while a command runs. The other modules are about output.
+//! `connection` speaks HTTP over the control socket, and `requests` has a method for each
+//! operation. `lease` and `candidacy` renew leases while a command runs. The other modules handle
+//! output.
 
 mod candidacy;
 mod closed_pipe;

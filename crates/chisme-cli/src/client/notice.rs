@@ -1,4 +1,5 @@
-//! Messages of commands that hold a lease. A blocked stderr must not keep them from renewing it, or from stopping a program.
+//! Non-blocking stderr output for commands that hold a lease. A blocked stderr must not delay a
+//! renewal or the shutdown of a program.
 
 use std::sync::LazyLock;
 use std::sync::mpsc::{SyncSender, sync_channel};

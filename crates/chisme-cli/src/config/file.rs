@@ -1,4 +1,5 @@
-//! Reads the configuration file. An error never shows a line or a value of the file, which may be a cookie.
+//! Reads the TOML configuration file. Errors avoid quoting the file's lines, which may contain a
+//! cookie.
 
 use std::any::TypeId;
 use std::collections::BTreeMap;
@@ -78,7 +79,7 @@ impl ConfigFile {
         }
         if metadata.len() > MAX_CONFIG_BYTES {
             return Err(UsageError::new(format!(
-                "config file {shown} has {} bytes; at most {MAX_CONFIG_BYTES} are read",
+                "config file {shown} is {} bytes; at most {MAX_CONFIG_BYTES} are allowed",
                 metadata.len()
             )));
         }
@@ -88,7 +89,11 @@ impl ConfigFile {
             .map_err(|problem| UsageError::new(format!("config file {shown}, {problem}")))?;
         file.path = path.to_owned();
         if file.settings.contains_key("cookie") {
-            check_private(&format!("config file {shown}, which has a cookie,"), path, &metadata)?;
+            check_private(
+                &format!("config file {shown}, which contains a cookie,"),
+                path,
+                &metadata,
+            )?;
         }
         Ok(file)
     }
@@ -132,7 +137,7 @@ impl ConfigFile {
             }
         }
         if before.ends_line && !self.ends_line {
-            return Some("the end of its last line".to_owned());
+            return Some("its final newline".to_owned());
         }
         None
     }

@@ -1,4 +1,5 @@
-//! The addresses of this host, for users who choose an interface or a network instead of an address.
+//! Resolves `--bind` and `--advertise` values, which may name an interface or a network, to local
+//! addresses.
 
 use std::fmt::Display;
 use std::io;
@@ -39,7 +40,7 @@ impl HostAddress {
                 ));
             }
             return Err(format!(
-                "expected an address, IP:PORT or [IPV6]:PORT, or an interface or a network of this host, which has {}",
+                "expected IP:PORT or [IPV6]:PORT, or a local interface or network; this host has {}",
                 list()
             ));
         }
@@ -60,10 +61,12 @@ pub(crate) fn bind_error(
 ) -> anyhow::Error {
     let problem = match error.kind() {
         io::ErrorKind::AddrNotAvailable => not_here(addr.ip()),
-        io::ErrorKind::AddrInUse => "another process uses this port; choose another one".to_owned(),
+        io::ErrorKind::AddrInUse => {
+            "the port is in use by another process; choose a different port".to_owned()
+        }
         _ => system(error),
     };
-    anyhow::anyhow!("cannot bind {addr}, asked for by {origin}: {problem}")
+    anyhow::anyhow!("cannot bind {addr} (set by {origin}): {problem}")
 }
 
 fn not_here(ip: IpAddr) -> String {
@@ -148,7 +151,7 @@ pub(crate) fn advertised(addresses: &[HostAddress]) -> Result<Vec<SocketAddr>, S
         let is_broadcast = ip == IpAddr::from([255; 4]);
         if ip.is_unspecified() || ip.is_multicast() || is_broadcast {
             return Err(format!(
-                "\"{addr}\" is no address by which others reach one node; give one of this host, or leave it out"
+                "\"{addr}\" is not a unicast address that other nodes can reach; use an address of this host, or omit the setting"
             ));
         }
     }
@@ -162,7 +165,7 @@ fn resolve(addresses: &[HostAddress], default_port: u16) -> Result<Vec<SocketAdd
         for addr in address.resolve(default_port)? {
             if addrs.iter().any(|known| known.is_ipv4() == addr.is_ipv4()) {
                 return Err(format!(
-                    "{addr} is a second address of its family; one IPv4 and one IPv6 address are allowed"
+                    "{addr} is a second address in the same address family; one IPv4 and one IPv6 address are allowed"
                 ));
             }
             addrs.push(addr);

@@ -1,4 +1,4 @@
-//! What the user has asked for: the command line, the configuration file and the cookie.
+//! Configuration: the command line, the configuration file and the cookie.
 //!
 //! `flags` defines each setting once, `file` reads the same settings from TOML, and `settings` merges and validates them.
 

@@ -7,7 +7,7 @@ use chisme_proto::NameError;
 /// its first dot. `node1@host` is taken as it is.
 pub(crate) fn short(text: &str) -> Result<NodeName, String> {
     if text.is_empty() {
-        return Err("\"\" is not a name: it must look like node1 or node1@host".to_owned());
+        return Err("\"\" is not a name: expected node1 or node1@host".to_owned());
     }
     let name =
         if text.contains('@') { NodeName::parse(text) } else { with_host(text, &host_name()?) };
@@ -15,7 +15,7 @@ pub(crate) fn short(text: &str) -> Result<NodeName, String> {
     match name.kind() {
         NameKind::Short => Ok(name),
         NameKind::Long => Err(format!(
-            "{text:?} is a long name (its host has a dot); give it as --name, or a host without a dot"
+            "{text:?} is a long name (its host has a dot); use --name, or a host without a dot"
         )),
     }
 }
@@ -26,7 +26,7 @@ pub(crate) fn long(text: &str) -> Result<NodeName, String> {
     match name.kind() {
         NameKind::Long => Ok(name),
         NameKind::Short => Err(format!(
-            "{text:?} is a short name (its host has no dot); give it as --sname, or a fully qualified host as in \
+            "{text:?} is a short name (its host has no dot); use --sname, or a fully qualified host as in \
              {}@{}.example.com",
             name.local(),
             name.host()
@@ -50,7 +50,7 @@ fn host_name() -> Result<String, String> {
     let host = uname.nodename().to_string_lossy();
     match host.split('.').next() {
         Some(host) if !host.is_empty() => Ok(host.to_owned()),
-        _ => Err("this host has no name; give name@host".to_owned()),
+        _ => Err("this host has no name; use name@host".to_owned()),
     }
 }
 

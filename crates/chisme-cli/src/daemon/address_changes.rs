@@ -1,4 +1,4 @@
-//! Follows the addresses of interfaces and networks that `--advertise` and `--bind` name.
+//! Tracks address changes of the interfaces and networks given to `--advertise` and `--bind`.
 
 use std::net::{SocketAddr, UdpSocket};
 
@@ -16,7 +16,7 @@ pub(super) async fn follow(cluster: Cluster, places: Vec<HostAddress>, mut known
         if now == known {
             continue;
         }
-        tracing::info!("--advertise: this host has other addresses now: {now:?}");
+        tracing::info!("--advertise: the host's addresses have changed: {now:?}");
         if cluster.set_advertised(now.clone()).await.is_err() {
             return;
         }

@@ -1,6 +1,6 @@
-//! Serves the control socket, and keeps it where commands look for it.
+//! Serves the control socket, and recreates it if it is deleted.
 //!
-//! When a user logs out, their runtime directory goes, and the socket with it. When they log in again, it comes back.
+//! A user's runtime directory, including the socket, is removed at logout and created again at the next login.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -60,13 +60,15 @@ impl ControlSocket {
                 }
                 Ok(Some(listener)) => {
                     let path = self.claim.socket().display();
-                    tracing::warn!("the control socket was gone: it is at {path} now");
+                    tracing::warn!(
+                        "the control socket was deleted, or the runtime directory has changed: recreated it at {path}"
+                    );
                     return listener;
                 }
                 Err(error) => {
                     let problem = format!("{error:#}");
                     if logged_problem != problem {
-                        tracing::error!("no command reaches this agent: {problem}");
+                        tracing::error!("commands cannot reach this agent: {problem}");
                         logged_problem = problem;
                     }
                 }

@@ -1,5 +1,5 @@
-//! Tells `siblings` and `control_socket` when to read the runtime directory again, and the reloader when to check the cookie
-//! files. They share one inotify instance, because a user has only 128.
+//! Watches the runtime directory for `siblings` and `control_socket`, and the cookie files for the reloader. They share one
+//! inotify instance, because the default limit is 128 per user.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

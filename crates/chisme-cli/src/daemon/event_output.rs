@@ -13,7 +13,7 @@ use crate::logging::log_writer::LogWriter;
 pub(super) fn report_ready(state: &AgentState, stdout: Option<&LogWriter>) {
     let name = state.cluster.name();
     let addrs: Vec<String> = state.cluster.local_addrs().iter().map(|a| a.to_string()).collect();
-    tracing::info!(cluster = state.cluster_name, "{name} is ready at {}", addrs.join(" and "));
+    tracing::info!(cluster = state.cluster_name, "{name} is listening on {}", addrs.join(" and "));
     let line = state.event_log.add_ready(SystemTime::now());
     if let Some(stdout) = stdout {
         print(stdout, &line);
@@ -37,7 +37,10 @@ pub(super) async fn record_events(
         }
         if stdout.dropped() > dropped {
             dropped = stdout.dropped();
-            tracing::warn!(dropped, "nobody reads stdout fast enough: event lines were dropped");
+            tracing::warn!(
+                dropped,
+                "stdout is not being read fast enough: event lines were dropped"
+            );
         }
     }
 }

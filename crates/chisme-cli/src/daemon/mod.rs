@@ -1,7 +1,7 @@
-//! `chisme agent`: starts the node and its servers, and stops them again.
+//! `chisme agent`: starts and stops the node and its servers.
 //!
-//! `start` has the order of the start-up, and `shutdown` waits for the end. The other modules are steps and background tasks of
-//! `start`.
+//! `start` defines the startup order, and `shutdown` waits for the node to stop. The other modules are startup steps and
+//! background tasks.
 
 mod address_changes;
 pub(crate) mod check_config;

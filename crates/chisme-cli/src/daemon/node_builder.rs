@@ -1,4 +1,4 @@
-//! Turns the settings into a node, and words the errors of its start.
+//! Builds the node from the settings, and formats its startup errors.
 
 use std::sync::Arc;
 
@@ -39,7 +39,7 @@ pub(super) fn start_error(settings: &Settings, error: &StartError) -> anyhow::Er
             if error.kind() != std::io::ErrorKind::AddrInUse {
                 return problem;
             }
-            anyhow::anyhow!("{problem}, or leave {origin} out to take the next free one")
+            anyhow::anyhow!("{problem}, or omit {origin} to use the next free port")
         }
         other => anyhow::anyhow!("cannot start: {}", with_causes(other)),
     }
@@ -94,7 +94,9 @@ fn save(file: &Mutex<CookieFile>, cookie: &Cookie) -> bool {
     let saved = file.lock().save(cookie);
     match &saved {
         Ok(()) => {
-            tracing::info!("a member has changed the cookie, and the cookie file has the new one")
+            tracing::info!(
+                "a member has changed the cookie, and the new cookie was saved to the cookie file"
+            )
         }
         Err(why) => {
             tracing::error!("a member has changed the cookie, and this agent cannot save it: {why}")

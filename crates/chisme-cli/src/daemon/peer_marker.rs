@@ -1,4 +1,4 @@
-//! Remembers across a restart that the agent had peers, so that the next agent does not take itself for the first node.
+//! Records that the agent had peers, so that after a restart it does not assume it is the first node of a new cluster.
 //!
 //! The marker is an empty file in the runtime directory.
 

@@ -1,4 +1,4 @@
-//! Reacts to signals until the node stops, and chooses the exit status.
+//! Handles signals until the node stops, and chooses the exit status.
 
 use std::net::SocketAddr;
 use std::process::ExitCode;
@@ -23,7 +23,7 @@ pub(super) fn exit_code(ended: Result<(), Ended>, name: &NodeName) -> anyhow::Re
         }
         Err(Ended::Forced(code)) => Ok(ExitCode::from(code)),
         Err(Ended::Moved(addr)) => anyhow::bail!(
-            "the address of --bind is gone, and the host has {addr} now; this agent has stopped, so that it can start again there"
+            "the --bind address is gone, and the host now has {addr}: the agent has stopped so that it can restart on the new address"
         ),
         Err(Ended::Unknown(reason)) => anyhow::bail!("the node has stopped: {reason}"),
     }
@@ -64,18 +64,18 @@ pub(super) async fn until_stopped(
             (SignalRequest::Reload, _) => reloader.reload(state).await,
             (SignalRequest::TerminalClosed, None) => {
                 leaving_since = Some(Instant::now());
-                leave(state, "the terminal is closed");
+                leave(state, "the terminal was closed");
             }
             // Both the shell and the kernel send the signal.
             (SignalRequest::TerminalClosed, Some(_)) => {}
             (SignalRequest::Leave { signal, .. }, None) => {
                 leaving_since = Some(Instant::now());
-                leave(state, &format!("{signal} (a second one stops at once)"));
+                leave(state, &format!("{signal} (send it again to stop immediately)"));
             }
             (SignalRequest::Leave { .. }, Some(since))
                 if since.elapsed() < REPEATED_SIGNAL_WINDOW => {}
             (SignalRequest::Leave { signal, status }, Some(_)) => {
-                tracing::warn!("{signal} again: stopping at once, without saying goodbye");
+                tracing::warn!("{signal} again: stopping immediately, without a graceful leave");
                 return Err(Ended::Forced(status));
             }
         }

@@ -1,4 +1,4 @@
-//! Finds the other nodes of this user and host in the runtime directory.
+//! Discovers this user's other nodes on the same host through the runtime directory.
 
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};

@@ -92,7 +92,7 @@ async fn run_node(
     cookie_versions: FileVersions,
     stdout: Option<LogWriter>,
 ) -> anyhow::Result<ExitCode> {
-    let mut signals = Signals::listen().context("cannot listen to signals")?;
+    let mut signals = Signals::listen().context("cannot install signal handlers")?;
     cookies.log_origins();
     let http = bind_http(&settings)?;
     let dns = dns::Server::bind(&settings).await?;
@@ -111,7 +111,8 @@ async fn run_node(
     let (siblings_sender, siblings_receiver) = watch::channel(siblings.scan());
     tokio::spawn(siblings.follow(changes.clone(), siblings_sender));
     let metrics = Metrics::default();
-    ::metrics::set_global_recorder(metrics.clone()).context("cannot count")?;
+    ::metrics::set_global_recorder(metrics.clone())
+        .context("cannot install the metrics recorder")?;
     let started = Instant::now();
     let record = saved.record(&settings.record);
     let peer_marker = PeerMarker::read(claim.peer_marker_path());
@@ -170,7 +171,7 @@ async fn run_node(
     servers.spawn(control.serve(control_listener, owner_api, stopping.clone()));
     if let Some(Http { listener, runtime }) = http {
         let addr = listener.local_addr()?;
-        tracing::info!("the HTTP API is at http://{addr}");
+        tracing::info!("serving HTTP on http://{addr}");
         let may_write = settings.args.http_write;
         let access = Access::Network { may_write, is_local: addr.ip().is_loopback() };
         let api = Server::new("http", router(Arc::clone(&state), consul_checks, access))?;
@@ -210,7 +211,7 @@ async fn restore_services(
     let services = Registry::new(cluster.clone(), store);
     for (id, service) in saved.supervised(settings) {
         if let Err(error) = services.restore(&id, service).await {
-            tracing::error!("the service {id} is not registered: {error}");
+            tracing::error!("cannot register the service {id}: {error}");
         }
     }
     services.save().await;

@@ -1,4 +1,4 @@
-//! The agents of the demo: child processes of this binary, with their event lines and logs.
+//! Runs the demo's agents as child processes, and collects their events and logs.
 //!
 //! This module only starts and stops them. `steps` decides when.
 
@@ -107,7 +107,8 @@ impl Agent {
     }
 
     fn command(&self, home: &Home) -> anyhow::Result<Command> {
-        let mut command = Command::new(std::env::current_exe().context("who are we?")?);
+        let mut command =
+            Command::new(std::env::current_exe().context("cannot find the chisme executable")?);
         // Remove settings that the user has exported for other agents.
         for (variable, _) in std::env::vars_os() {
             if variable.to_string_lossy().starts_with("CHISME_") || variable == "CLUSTER_DNS_NAME" {
@@ -146,7 +147,7 @@ impl Agent {
     pub(super) async fn unexpected_end(&mut self) -> Option<String> {
         let child = self.child.as_mut()?;
         let status = tokio::time::timeout(EXIT_STATUS_TIMEOUT, child.wait()).await.ok()?.ok()?;
-        let mut text = format!("{} has ended unasked ({status})", self.name);
+        let mut text = format!("{} exited unexpectedly ({status})", self.name);
         let log = std::fs::read_to_string(&self.log).unwrap_or_default();
         let lines: Vec<&str> = log.lines().collect();
         for line in &lines[lines.len().saturating_sub(LOG_LINES)..] {
@@ -167,7 +168,7 @@ impl Agent {
     pub(super) async fn wait(&mut self) -> anyhow::Result<()> {
         if let Some(mut child) = self.child.take() {
             let status = child.wait().await?;
-            anyhow::ensure!(status.success(), "{} has ended with {status}", self.name);
+            anyhow::ensure!(status.success(), "{} exited with {status}", self.name);
         }
         Ok(())
     }

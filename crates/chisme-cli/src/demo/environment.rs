@@ -1,6 +1,6 @@
-//! The environment of the demo: the agents, the DNS server and the output.
+//! The demo environment: the agents, the DNS server and the screen.
 //!
-//! The view of an agent is built from its event lines. The time limit of the whole demo ends every wait.
+//! Each agent's view is built from its events. Every wait is bounded by the demo's overall timeout.
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
@@ -51,7 +51,7 @@ impl Environment {
         let dns = StaticZone::start(ZONE).await?;
         let dir = tempfile::TempDir::with_prefix("chisme-demo-").map_err(|error| {
             anyhow!(
-                "cannot make a directory for the agents in {}: {}; set TMPDIR to one that you can write",
+                "cannot create a directory for the agents in {}: {}; set TMPDIR to a writable directory",
                 std::env::temp_dir().display(),
                 system(&error)
             )
@@ -177,7 +177,7 @@ impl Environment {
                     let is_unexpected = child.is_some() && run == *last_run;
                     ensure!(!is_unexpected, "{name} has closed its output");
                 }
-                None => bail!("all agents have ended"),
+                None => bail!("all agents have exited"),
             }
         }
         Ok(())
@@ -197,7 +197,7 @@ impl Environment {
 
     fn index(&self, name: &str) -> anyhow::Result<usize> {
         let index = self.agents.iter().position(|agent| agent.name == name);
-        index.with_context(|| format!("an event about {name}, which is no agent of the demo"))
+        index.with_context(|| format!("an event about {name}, which is not a demo agent"))
     }
 }
 

@@ -1,9 +1,9 @@
-//! `chisme demo`: shows how a cluster forms, detects a failure and heals. Each step is also
-//! checked.
+//! `chisme demo`: shows a cluster forming, detecting a crash and healing a partition, and verifies
+//! each step.
 //!
-//! `steps` has the steps. `environment` holds the processes and the output: `agents` are child processes
-//! with the same command line that a user would write, and `table` shows the view of each agent.
-//! The DNS server has the sockets and the format of that of an agent.
+//! `steps` defines the steps, and `environment` holds the processes and the output. `agents` starts
+//! child processes with ordinary command lines, and `table` shows each agent's view. The DNS server
+//! reuses the sockets and wire format code of the agent's DNS server.
 
 mod agents;
 mod environment;

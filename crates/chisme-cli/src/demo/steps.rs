@@ -77,7 +77,7 @@ async fn start(env: &mut Environment) -> anyhow::Result<()> {
 
 async fn form(env: &mut Environment) -> anyhow::Result<f64> {
     let kinds = if env.net.has_v6 { "SRV, A and AAAA" } else { "SRV and A" };
-    let title = format!("2. DNS gets {kinds} records. The agents find them when they retry.");
+    let title = format!("2. {kinds} records are added. The agents find them on retry.");
     let step = Step::begin(env, &title).await?;
     env.publish();
     env.until_view(&ALL).await?;
@@ -90,7 +90,7 @@ async fn form(env: &mut Environment) -> anyhow::Result<f64> {
 
 async fn crash(env: &mut Environment) -> anyhow::Result<f64> {
     let name = env.agents[VICTIM].name.clone();
-    let title = format!("3. {name} is killed with SIGKILL, so it cannot tell anyone.");
+    let title = format!("3. {name} is killed with SIGKILL, without a graceful leave.");
     let step = Step::begin(env, &title).await?;
     env.agents[VICTIM].kill().await?;
     env.screen.rows[VICTIM].gone = Some("killed");
@@ -98,7 +98,7 @@ async fn crash(env: &mut Environment) -> anyhow::Result<f64> {
     let took = step.last_report(env, &EventKind::Down, &name)?;
     let reason = step.first_down_reason(env)?;
     let result =
-        format!("All four others detect the crash within {} (reason: {reason}).", short(took));
+        format!("The other four detect the crash within {} (reason: {reason}).", short(took));
     end_step(env, &result).await?;
     Ok(took)
 }
@@ -113,13 +113,13 @@ async fn restart(env: &mut Environment) -> anyhow::Result<f64> {
     let new = env.agents[VICTIM].addrs[0];
     env.until_view(&ALL).await?;
     let took = step.last_report(env, &EventKind::Up, &name)?;
-    let result = format!("All see it at {new} instead of {old} after {}.", short(took));
+    let result = format!("It rejoins at {new} instead of {old} after {}.", short(took));
     end_step(env, &result).await?;
     Ok(took)
 }
 
 async fn partition(env: &mut Environment) -> anyhow::Result<f64> {
-    let title = "5. A network partition cuts node1 and node2 off from the other three.";
+    let title = "5. A network partition separates node1 and node2 from the other three.";
     let step = Step::begin(env, title).await?;
     let [left, right] = SIDES;
     for (side, other) in [(left, right), (right, left)] {
@@ -142,7 +142,7 @@ async fn partition(env: &mut Environment) -> anyhow::Result<f64> {
 }
 
 async fn heal(env: &mut Environment) -> anyhow::Result<f64> {
-    let title = "6. The partition ends. The agents keep retrying the members that they lost.";
+    let title = "6. The partition heals. The agents keep retrying the members that are down.";
     let step = Step::begin(env, title).await?;
     for agent in &env.agents {
         agent.client()?.block(Vec::new()).await?;
@@ -162,7 +162,7 @@ async fn leave(env: &mut Environment) -> anyhow::Result<f64> {
     env.until_view(&all_but(LEAVER)).await?;
     let took = step.last_report(env, &EventKind::Left, &name)?;
     let result =
-        format!("All four others know within {}, and none reports a failure.", short(took));
+        format!("The other four see the leave within {}; none reports a failure.", short(took));
     end_step(env, &result).await?;
     Ok(took)
 }
@@ -242,7 +242,7 @@ impl Step {
                 times.entry(&event.node).or_insert_with(|| self.seconds_until(event));
             } else if event.event == EventKind::Down {
                 // All other agents live.
-                bail!("{} reported {about} down, although it runs", event.node);
+                bail!("{} reported {about} down, although it is running", event.node);
             }
         }
         let others = AGENTS - 1;

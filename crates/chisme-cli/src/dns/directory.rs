@@ -1,4 +1,4 @@
-//! Finds services and members by their names in DNS.
+//! Looks up services and members by DNS name.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

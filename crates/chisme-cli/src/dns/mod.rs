@@ -1,8 +1,8 @@
 //! The DNS server: answers queries for services and members under the names that Consul uses.
 //!
-//! A message goes from `server` to `responder`. `query` parses it, `zone` chooses the records, and `response` encodes them.
-//! `directory` finds services and members by their DNS `names`. `rate_limit` protects the victims of forged queries, and
-//! `static_zone` serves the records of the demo.
+//! `server` passes a message to `responder`. `query` parses it, `zone` chooses the records, and `response` encodes them.
+//! `directory` looks up services and members by their DNS `names`. `rate_limit` prevents amplification attacks, and
+//! `static_zone` serves the demo's records.
 
 mod directory;
 pub(crate) mod fuzzing;

@@ -82,11 +82,9 @@ pub(crate) fn notes<'a>(names: impl Iterator<Item = &'a str>) -> Vec<String> {
         let in_dns = of(name);
         let owner = services[&in_dns];
         if owner != name {
-            notes.push(format!(
-                "DNS does not have {name}, because {owner} has the same name there."
-            ));
+            notes.push(format!("{name} is not in DNS, because {owner} has the same DNS name."));
         } else if !in_dns.eq_ignore_ascii_case(name) {
-            notes.push(format!("DNS has {name} as {in_dns}."));
+            notes.push(format!("{name} is {in_dns} in DNS."));
         }
     }
     notes
@@ -119,11 +117,11 @@ mod tests {
         assert_eq!(
             notes(names.into_iter()),
             [
-                "DNS does not have Mail, because mail has the same name there.",
-                "DNS has a/b as a-b.",
-                "DNS does not have c/d, because c-d has the same name there.",
-                "DNS has x/Y as x-y.",
-                "DNS does not have x/y, because x/Y has the same name there.",
+                "Mail is not in DNS, because mail has the same DNS name.",
+                "a/b is a-b in DNS.",
+                "c/d is not in DNS, because c-d has the same DNS name.",
+                "x/Y is x-y in DNS.",
+                "x/y is not in DNS, because x/Y has the same DNS name.",
             ]
         );
     }

@@ -1,4 +1,4 @@
-//! Limits the bytes that are sent over UDP, where the source of a query may be forged (response rate limiting).
+//! Response rate limiting: caps the bytes sent over UDP, where the source address of a query may be spoofed.
 //!
 //! Above the limit, a query gets an empty, truncated response that is no longer than the query. So a victim receives no more
 //! than the attacker sends, and a real client retries over TCP.

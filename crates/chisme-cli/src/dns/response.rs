@@ -1,4 +1,4 @@
-//! Encodes DNS responses with hickory, and cuts them to the size that the client can receive (RFC 1035, section 4).
+//! Encodes DNS responses with hickory, and truncates them to the size that the client can receive (RFC 1035, section 4).
 //!
 //! hickory compresses only the first 120 names of a message, so a TCP response holds about 1,400 addresses.
 

@@ -1,4 +1,4 @@
-//! The sockets of the DNS server.
+//! The UDP and TCP listeners of the DNS server.
 
 use std::io::{self, IoSliceMut};
 use std::net::{IpAddr, SocketAddr};
@@ -83,7 +83,7 @@ impl Server {
     /// Answers from what the node knows, until the process ends.
     pub(crate) fn start(self, catalog: Arc<Catalog>) -> io::Result<()> {
         let domain = &self.domain;
-        tracing::info!("DNS answers for {domain} are at {}", self.sockets.local_addr()?);
+        tracing::info!("serving DNS for {domain} on {}", self.sockets.local_addr()?);
         let view = move || catalog.listing().ok();
         let responder = Responder::new(domain, self.cluster.as_str(), self.ttl, view);
         let _runtime = self.runtime.enter();
@@ -133,7 +133,7 @@ struct UdpResponder {
 
 impl UdpResponder {
     fn new(respond: Arc<Respond>) -> Self {
-        describe_counter!(RATE_LIMITED_METRIC, "DNS queries over UDP that were told to use TCP");
+        describe_counter!(RATE_LIMITED_METRIC, "UDP queries truncated by the DNS rate limit");
         let limit = RateLimit::new(Instant::now());
         Self { respond, limit, rate_limited: counter!(RATE_LIMITED_METRIC) }
     }
@@ -160,7 +160,7 @@ async fn answer_datagrams(udp: UdpSocket, messages: UdpSocketState, mut responde
         });
         if let Err(error) = received.await {
             // It concerns an earlier answer.
-            tracing::debug!(%error, "a client has not received its answer");
+            tracing::debug!(%error, "cannot send a DNS response");
             continue;
         }
         let [RecvMeta { addr, len, stride, dst_ip, .. }] = found;
@@ -185,7 +185,7 @@ async fn answer_connections(listener: TcpListener, clients: Clients, respond: Ar
         let respond = Arc::clone(&respond);
         async move {
             if let Err(error) = answer_connection(stream, client, respond).await {
-                tracing::debug!(%error, "a DNS client was dropped");
+                tracing::debug!(%error, "a DNS connection failed");
             }
         }
     });

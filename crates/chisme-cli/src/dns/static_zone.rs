@@ -1,4 +1,4 @@
-//! A zone with given records, for the demo. An agent answers from what it knows instead.
+//! A DNS zone with static records, for the demo. An agent serves its catalog instead.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;

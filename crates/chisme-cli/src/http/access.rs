@@ -1,4 +1,4 @@
-//! Decides which requests a listener allows: read-only addresses, paths for the Unix socket only, and requests from web pages.
+//! Access control for the HTTP API: read-only addresses, paths restricted to the Unix socket, and requests from web pages.
 
 use std::net::IpAddr;
 
@@ -29,7 +29,7 @@ pub(super) fn refusal(access: Access, request: &Request) -> Option<&'static str>
     let Access::Network { may_write, is_local } = access else { return None };
     if is_local && !names_this_host(request.headers()) {
         return Some(
-            "this address answers only requests to localhost, or to an IP address: a proxy must send such a Host header",
+            "the Host header must be localhost or an IP address: configure your proxy to send Host: localhost",
         );
     }
     if OWNER_ONLY_PATHS.iter().any(|path| request.uri().path().starts_with(path)) {
@@ -45,7 +45,7 @@ pub(super) fn refusal(access: Access, request: &Request) -> Option<&'static str>
     }
     // A browser sends this header with each request that can change something. No page may control an agent.
     if request.headers().contains_key(header::ORIGIN) {
-        return Some("requests from web pages can change nothing");
+        return Some("write requests from web pages (with an Origin header) are not allowed");
     }
     None
 }

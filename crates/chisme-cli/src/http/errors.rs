@@ -11,7 +11,7 @@ use crate::agent::registry::ServiceError;
 use crate::api::problem::Problem;
 use crate::process::panics::Panicked;
 
-/// Returns the answer to a request that failed.
+/// Returns an error response.
 pub(crate) fn problem(status: StatusCode, error: impl Into<String>) -> Response {
     (status, Json(Problem { error: error.into() })).into_response()
 }

@@ -1,8 +1,8 @@
-//! The HTTP API of an agent, on its control socket and on the address of `--http`.
+//! The agent's HTTP API, served on the control socket and on the `--http` address.
 //!
-//! A request passes `server`, `access`, `request_limits` and `thread_selection`. Then `router` hands it to `handlers`, `consul` or
-//! `prometheus_sd`. `json_list` streams long responses, and `response_memory` estimates what they hold.
-//! `openapi` generates `openapi.json`, the description for users.
+//! A request passes through `server`, `access`, `request_limits` and `thread_selection`. Then `router` dispatches it to
+//! `handlers`, `consul` or `prometheus_sd`. `json_list` streams long responses, and `response_memory` estimates their memory use.
+//! `openapi` generates `openapi.json`.
 
 pub(crate) mod access;
 pub(crate) mod consul;

@@ -1,4 +1,4 @@
-//! Prometheus' HTTP service discovery, `http_sd_configs`.
+//! Prometheus HTTP service discovery (`http_sd_configs`).
 
 use std::collections::BTreeMap;
 
@@ -25,12 +25,12 @@ struct TargetGroup {
     /// The address of the service.
     #[cfg_attr(test, schema(value_type = Vec<String>))]
     targets: [String; 1],
-    /// `__meta_chisme_` and `service`, `id`, `node`, `status`, `version` or `tags`, `tag_KEY` for each tag of the member, and
-    /// `metadata_KEY` for the metadata of the service.
+    /// Labels with the prefix `__meta_chisme_`: `service`, `id`, `node`, `status`, `version`, `tags`, `tag_KEY` for each member
+    /// tag, and `metadata_KEY` for each service metadata entry.
     labels: BTreeMap<String, String>,
 }
 
-/// The instances of all services, in any status, also of members that are down, for `http_sd_configs` of Prometheus.
+/// Prometheus `http_sd_configs` targets: the instances of all services in any status, including those of down members.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/prometheus",
     responses((status = 200, description = "The targets", body = Vec<TargetGroup>), Unavailable),
@@ -39,7 +39,7 @@ pub(super) async fn targets(State(shared): State<HandlerState>) -> Response {
     answer(&shared, None)
 }
 
-/// The instances of one service, in any status, for `http_sd_configs` of Prometheus.
+/// Prometheus `http_sd_configs` targets: the instances of one service in any status.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/prometheus/{name}",
     params(("name" = String, Path, description = "The name of the service. It may contain slashes.")),

@@ -1,4 +1,4 @@
-//! Limits the size of a request body, and the time for receiving and answering a request.
+//! Enforces the request body size limit, and the request and response timeouts.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -29,16 +29,16 @@ pub(crate) async fn limit_request(request: Request, next: Next) -> Response {
     let body = match timeout(REQUEST_TIMEOUT, to_bytes(body, MAX_BODY_BYTES)).await {
         Ok(Ok(bytes)) => bytes,
         Ok(Err(_)) => {
-            let error = format!("a request may have {MAX_BODY_BYTES} bytes");
+            let error = format!("the request body exceeds {MAX_BODY_BYTES} bytes");
             return problem(StatusCode::PAYLOAD_TOO_LARGE, error);
         }
-        Err(_) => return problem(StatusCode::REQUEST_TIMEOUT, "half a request"),
+        Err(_) => return problem(StatusCode::REQUEST_TIMEOUT, "the body timed out"),
     };
     let answer = next.run(Request::from_parts(parts, Body::from(body)));
     match within_run_time(RESPONSE_TIMEOUT, answer).await {
         Some(response) => response,
         None => {
-            let error = format!("the agent found no answer within {RESPONSE_TIMEOUT:?}");
+            let error = format!("the request timed out after {RESPONSE_TIMEOUT:?}");
             problem(StatusCode::GATEWAY_TIMEOUT, error)
         }
     }

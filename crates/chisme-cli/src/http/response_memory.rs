@@ -1,7 +1,7 @@
 //! Estimates the memory that a long response keeps alive while its client reads it.
 //!
-//! A list is made from one snapshot. That costs nothing while the snapshot is the current one. Afterwards, the responses that
-//! share it also share the cost of its member table, and of the records that have changed since.
+//! A list is built from one snapshot, which costs nothing while that snapshot is current. Once it is replaced, the responses
+//! that share it split the cost of its member table and of the records that have changed since.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};

@@ -1,4 +1,4 @@
-//! Serves the HTTP API on a listener, one request for each connection.
+//! Serves the HTTP API on a listener, with one request per connection.
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr};
@@ -82,7 +82,7 @@ where
         .serve_connection(TokioIo::new(Box::pin(stream)), service)
         .await;
     if let Err(error) = ended {
-        tracing::debug!(%error, "a client of the API was dropped");
+        tracing::debug!(%error, "an API connection failed");
     }
 }
 
@@ -108,7 +108,7 @@ pub(crate) fn bind_http(settings: &Settings) -> anyhow::Result<Option<Http>> {
     if connections < MAX_CONNECTIONS {
         let wanted = descriptors::TARGET_LIMIT;
         tracing::warn!(
-            "the HTTP API can keep only {connections} connections: raise the limit of open files (ulimit -n) to {wanted}"
+            "the HTTP API is limited to {connections} connections: raise the open file limit (ulimit -n) to {wanted}"
         );
     }
     Ok(Some(Http { listener, runtime: runtime.clone() }))

@@ -1,7 +1,7 @@
-//! Decides on which thread a request is served, and turns its panic into an error response.
+//! Chooses the thread that serves a request, and turns a handler panic into an error response.
 //!
-//! Anybody may read, so each read runs on the listener's worker thread, where client addresses take turns. That includes
-//! its response body, one chunk for each turn. Probes and writes, such as the renewal of a lease, do not wait for a turn.
+//! Reads are unauthenticated, so they run on the listener's worker thread, which serves client addresses round-robin. That
+//! includes the response body, one chunk per turn. Probes and writes, such as lease renewals, bypass the queue.
 
 use axum::BoxError;
 use axum::body::{Body, BodyDataStream, Bytes, HttpBody};

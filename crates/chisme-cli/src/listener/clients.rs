@@ -1,4 +1,4 @@
-//! Accepts connections, and refuses the heaviest addresses during an overload.
+//! Accepts connections, and under overload refuses the addresses that have the most connections.
 
 use std::io;
 use std::sync::Arc;

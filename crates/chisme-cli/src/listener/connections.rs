@@ -1,7 +1,7 @@
-//! The open connections of a listener, and the rule that keeps them within their limits.
+//! Tracks the open connections of a listener, and evicts connections to enforce its limits.
 //!
-//! A full listener does not refuse newcomers, because then whoever came first could lock all others out. Instead, the address that uses most
-//! of the exhausted resource loses its largest connection, and among equal ones the oldest.
+//! A full listener does not refuse new clients, because early clients could then lock out all others. Instead, it evicts the
+//! largest connection (on a tie, the oldest) of the address that uses most of the exhausted resource.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -59,7 +59,7 @@ impl Connections {
     pub(super) fn new(listener: &'static str, max_connections: usize) -> Self {
         describe_counter!(
             EVICTED_METRIC,
-            "Client connections that were closed or refused to make room"
+            "Client connections closed or refused because of a listener limit"
         );
         Self {
             by_source: BTreeMap::new(),
@@ -134,7 +134,7 @@ impl Connections {
             Resource::Connections => group.oldest(),
             Resource::Memory => group.largest(),
         };
-        tracing::debug!(?source, "a client connection was closed to make room");
+        tracing::debug!(?source, "evicted a client connection at a listener limit");
         self.evicted.increment(1);
         self.remove(Id { source, number });
     }

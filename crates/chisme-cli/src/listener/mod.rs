@@ -3,12 +3,12 @@
 //! | resource | rule | module |
 //! |---|---|---|
 //! | connections, and memory for responses | at the limit, the address that uses most loses a connection | `connections` |
-//! | the queue of new connections | if it is long, addresses that have their share are refused | `clients` |
-//! | processor time | expensive work runs on a worker thread, and addresses take turns | `worker` |
-//! | file descriptors | connections leave some to the rest of the agent | `descriptors` |
+//! | the accept queue | if it is long, addresses that have their share are refused | `clients` |
+//! | CPU time | expensive work runs on a worker thread, round-robin by address | `worker` |
+//! | file descriptors | some are reserved for the rest of the agent | `descriptors` |
 //!
-//! `--http` and `--dns` also have a thread each for their sockets (`socket`). So their clients run no code on the
-//! thread of health checks and leases.
+//! `--http` and `--dns` each have a dedicated I/O thread (`socket`), so their clients do not delay the thread that runs health
+//! checks and leases.
 
 pub(crate) mod clients;
 mod connections;

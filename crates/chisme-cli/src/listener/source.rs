@@ -1,4 +1,4 @@
-//! The client address by which a listener shares its limits.
+//! The client address that per-client limits are keyed by.
 
 use std::net::{IpAddr, SocketAddr};
 

@@ -1,7 +1,7 @@
-//! The thread that does the expensive work for the clients of a listener.
+//! The worker thread that runs expensive requests for a listener.
 //!
-//! The queue is first come, first served, and each address has at most one job in it. So addresses take turns, however many
-//! connections they have.
+//! The queue is FIFO and holds at most one job per address. So addresses are served round-robin, however many connections they
+//! have.
 
 use std::io;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
-//! Output that never blocks: a separate thread writes the lines, and a bounded queue connects it.
-//! If the reader of a pipe is too slow, lines are dropped, but the node is not delayed.
+//! Non-blocking output: lines go through a bounded queue to a writer thread.
+//! If the reader of a pipe is too slow, lines are dropped instead of delaying the node.
 //!
-//! tracing-appender 0.2 has such a queue, too. But if the queue is full when the process ends, it prints a message to stdout.
-//! An agent whose stdout nobody reads would wait there for ever.
+//! tracing-appender 0.2 has a similar queue, but prints a message to stdout if the queue is full at exit. An agent whose stdout
+//! is not being read would hang there.
 
 use std::io::{self, BufWriter, Write};
 use std::sync::Arc;

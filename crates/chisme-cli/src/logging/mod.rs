@@ -40,7 +40,7 @@ pub(crate) fn start(filter: Targets) -> anyhow::Result<LogWriter> {
         .with(filter)
         .with(format)
         .try_init()
-        .context("logging was started before")?;
+        .context("logging is already initialized")?;
     Ok(lines)
 }
 

@@ -1,4 +1,4 @@
-//! Ends an agent together with the process that has started it, if that process asks for it.
+//! Kills an agent started by `chisme demo` when the demo process exits.
 
 use rustix::process::{Pid, Signal};
 

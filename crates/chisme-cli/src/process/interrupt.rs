@@ -1,4 +1,4 @@
-//! Signals that end a command which has something to clean up.
+//! Catches termination signals for commands that must clean up before exiting.
 
 use std::io;
 

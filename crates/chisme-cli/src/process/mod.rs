@@ -1,4 +1,4 @@
-//! What the program needs from the operating system as a process: signals, child processes, panics and service managers.
+//! Process management: signals, child processes, panics and service managers.
 
 pub(crate) mod demo_child;
 pub(crate) mod home_dir;

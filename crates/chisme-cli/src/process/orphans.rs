@@ -1,4 +1,4 @@
-//! Ends the processes that the program of `chisme run` has left behind.
+//! Terminates orphaned processes left behind by the program of `chisme run`.
 
 use std::collections::BTreeSet;
 use std::io;

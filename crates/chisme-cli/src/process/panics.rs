@@ -1,4 +1,4 @@
-//! Decides what a panic costs: one request, or the process.
+//! Panic handling: a panic either fails one request or aborts the process.
 //!
 //! A panic in [`isolate`] or [`isolate_async`] fails only that call. Any other panic aborts the process, because an agent
 //! with a dead task or a dead node would still seem to work.

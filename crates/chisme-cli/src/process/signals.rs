@@ -1,4 +1,4 @@
-//! The signals of an agent: SIGTERM and Ctrl-C make it leave, and SIGHUP makes it reload.
+//! The agent's signal handling: SIGTERM and Ctrl-C trigger a graceful leave, and SIGHUP a reload.
 
 use std::io;
 use std::time::Duration;
@@ -75,7 +75,7 @@ impl Signals {
                         return SignalRequest::TerminalClosed;
                     }
                     // Its shell has ended without a signal, so the agent goes on. A later SIGHUP asks it to reload.
-                    tracing::info!("the terminal is gone, and the agent keeps running");
+                    tracing::info!("the terminal has closed; the agent keeps running");
                     self.ends_with_terminal = false;
                 }
             }

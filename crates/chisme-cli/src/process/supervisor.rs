@@ -1,8 +1,9 @@
-//! The supervisor process, `chisme guard`, which stands between `chisme run` and its program.
+//! The supervisor process, `chisme guard`, which sits between `chisme run` and its program.
 //!
-//! `chisme run` may be killed, and its program may be a shell that has started another one. So the supervisor is a process of its
-//! own, which ends the program when `chisme run` has ended. It forwards signals to the program. When a signal has ended the
-//! program, the supervisor ends what the program has left behind. If the supervisor itself is killed, `chisme run` does that.
+//! `chisme run` may be killed, and its program may be a shell with children. The supervisor is
+//! therefore a separate process that forwards signals and terminates the program when `chisme run`
+//! exits. If a signal terminated the program, the supervisor also terminates the program's
+//! remaining processes. If the supervisor itself is killed, `chisme run` does this cleanup.
 //!
 //! | process group of | a service on a terminal | otherwise on Linux | otherwise on macOS |
 //! |---|---|---|---|
@@ -141,7 +142,7 @@ pub(crate) fn supervise(
     }
     if is_in_background {
         complain(
-            "the program has gone to the background, where `chisme run` cannot see it: run it in the foreground",
+            "the program has moved to the background, where `chisme run` cannot supervise it: run it in the foreground",
         );
     }
     Ok(ExitCode::from(status))

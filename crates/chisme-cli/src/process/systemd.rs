@@ -1,4 +1,4 @@
-//! Tells systemd how the agent is doing, if it runs as a service of `Type=notify`.
+//! Reports readiness, status and watchdog keep-alives to systemd, for units with `Type=notify`.
 
 use std::time::Duration;
 
@@ -36,6 +36,6 @@ pub(crate) fn report_leave() {
 
 fn report(states: &[NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(states) {
-        tracing::warn!(%error, "the state of the agent cannot be reported to systemd");
+        tracing::warn!(%error, "cannot report the agent's state to systemd");
     }
 }

@@ -42,13 +42,13 @@ impl RuntimeDir {
             // The files belong to the other agent: do not remove them.
             std::mem::forget(claim);
             bail!(
-                "{name} already runs on this host{pid}: choose another name, or another \
+                "{name} is already running on this host{pid}: choose another name, or another \
                  --runtime-dir for another cluster"
             );
         }
         claim.remove_files();
         let listener = UnixListener::bind(&claim.socket).with_context(|| {
-            format!("cannot make the control socket {}", claim.socket.display())
+            format!("cannot create the control socket {}", claim.socket.display())
         })?;
         fs::set_permissions(&claim.socket, Permissions::from_mode(0o600))?;
         drop(lock);
@@ -66,7 +66,7 @@ impl RuntimeDir {
         if hashed.len() > room {
             bail!(
                 "the runtime directory {} is too long for a socket in it ({} bytes, at most {}); \
-                 choose another by --runtime-dir or CHISME_RUNTIME_DIR",
+                 choose another with --runtime-dir or CHISME_RUNTIME_DIR",
                 self.path.display(),
                 self.path.as_os_str().len(),
                 MAX_SOCKET_PATH - hashed.len() - "/.json".len()

@@ -13,7 +13,7 @@ use rustix::process::getuid;
 use super::location;
 
 /// The advice in errors about the directory.
-const RUNTIME_DIR_ADVICE: &str = "choose another by --runtime-dir or CHISME_RUNTIME_DIR";
+const RUNTIME_DIR_ADVICE: &str = "choose another with --runtime-dir or CHISME_RUNTIME_DIR";
 
 /// The directory. It belongs to this user, and nobody else can write to it.
 #[derive(Clone, Debug)]
@@ -35,7 +35,7 @@ impl RuntimeDir {
             DirBuilder::new().recursive(true).mode(0o700).create(&path).map_err(|e| {
                 let shown = path.display();
                 anyhow::anyhow!(
-                    "cannot make the runtime directory {shown}: {}; {RUNTIME_DIR_ADVICE}",
+                    "cannot create the runtime directory {shown}: {}; {RUNTIME_DIR_ADVICE}",
                     system(&e)
                 )
             })?;
@@ -47,7 +47,7 @@ impl RuntimeDir {
         let shown = path.display();
         let metadata = fs::symlink_metadata(&path).map_err(|e| {
             anyhow::anyhow!(
-                "cannot look at the runtime directory {shown}: {}; {RUNTIME_DIR_ADVICE}",
+                "cannot access the runtime directory {shown}: {}; {RUNTIME_DIR_ADVICE}",
                 system(&e)
             )
         })?;
@@ -66,7 +66,7 @@ impl RuntimeDir {
         if mode & 0o022 != 0 {
             bail!(
                 "others can write to the runtime directory {shown} (mode {mode:04o}): chmod 700 \
-                 it if it is for this alone, or {RUNTIME_DIR_ADVICE}"
+                 it if only chisme uses it, or {RUNTIME_DIR_ADVICE}"
             );
         }
         Ok(Self { path })

@@ -38,7 +38,7 @@ pub(super) fn default_for_agent() -> PathBuf {
     let name = format!("chisme-{}-{:016x}", getuid().as_raw(), rand::random::<u64>());
     let other = usual.with_file_name(name);
     tracing::warn!(
-        "{} is not a directory of this user: using {}",
+        "{} is not a directory owned by this user: using {}",
         usual.display(),
         other.display()
     );

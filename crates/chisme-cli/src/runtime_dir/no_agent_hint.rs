@@ -1,4 +1,4 @@
-//! Words the error "no agent runs here", with a hint if an agent runs in another directory.
+//! Builds the "no agent is running" error, with a hint if an agent uses another runtime directory.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -11,7 +11,7 @@ use crate::process::home_dir::tilde;
 use crate::process::os;
 
 pub(super) fn no_agent_message(path: &Path) -> String {
-    let nobody = format!("no agent runs here (looked in {})", tilde(path));
+    let nobody = format!("no agent is running (looked in {})", tilde(path));
     let plain = format!("{nobody}; start one with `chisme agent`");
     if path != location::existing_default().unwrap_or_else(location::preferred) {
         return plain;
@@ -29,7 +29,7 @@ pub(super) fn no_agent_message(path: &Path) -> String {
         _ => (format!("user {user}"), format!("sudo -u '#{user}' ")),
     };
     format!(
-        "{nobody}; {whose} runs one elsewhere: ask it by `{sudo}chisme --runtime-dir {dir} members`, or start another with `chisme agent`"
+        "{nobody}; {whose} runs one elsewhere: query it with `{sudo}chisme --runtime-dir {dir} members`, or start another with `chisme agent`"
     )
 }
 

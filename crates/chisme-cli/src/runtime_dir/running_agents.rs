@@ -95,13 +95,11 @@ impl RuntimeDir {
         }
         let error = match chosen.as_slice() {
             [node] => return Ok(self.path.join(&node.socket)),
-            [] => format!(
-                "no agent {:?} runs here; running: {}",
-                wanted.unwrap_or_default(),
-                names(&all)
-            ),
+            [] => {
+                format!("no agent named {:?}; running: {}", wanted.unwrap_or_default(), names(&all))
+            }
             several => format!(
-                "several agents run here: choose one of {} by --node NAME or CHISME_NODE",
+                "several agents are running: choose one of {} with --node NAME or CHISME_NODE",
                 names(several)
             ),
         };

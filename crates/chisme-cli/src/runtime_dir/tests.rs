@@ -57,7 +57,7 @@ fn find_does_not_create_directory() {
     let temp = tempfile::tempdir().expect("made");
     let path = temp.path().join("run");
     let error = RuntimeDir::find(Some(&path)).expect_err("nobody").to_string();
-    assert!(error.contains("no agent runs here") && !path.exists(), "{error}");
+    assert!(error.contains("no agent is running") && !path.exists(), "{error}");
     RuntimeDir::open(Some(&path)).expect("made");
     RuntimeDir::find(Some(&path)).expect("there");
     let error = RuntimeDir::open(Some(Path::new("/proc/none"))).expect_err("no").to_string();
@@ -119,7 +119,7 @@ fn files_of_dead_agent_are_removed() {
 fn select_needs_name_if_several_agents_run() {
     let (_temp, dir) = fresh();
     let error = dir.select(None).expect_err("none").to_string();
-    assert!(error.contains("no agent runs here"), "{error}");
+    assert!(error.contains("no agent is running"), "{error}");
     let first = runs(&dir, "n1@a");
     assert_eq!(dir.select(None).expect("the only one"), first.0.socket);
     let second = runs(&dir, "n2@a");

@@ -19,7 +19,7 @@ async function sendToServer(path, body) {
     const response = await fetch(path, { method: "POST", body });
     return { status: response.status, body: await response.text() };
   } catch {
-    throw new Error("The simulator does not answer. Is `chisme-sim play` still running?");
+    throw new Error("The simulator is not responding. Is `chisme-sim play` still running?");
   }
 }
 

@@ -1,4 +1,4 @@
-// What the simulator has told: who believed what of whom, in numbers and in words. Times are in microseconds.
+// The history of a run: each node's view over time, as data and as timeline text. Times are in microseconds.
 
 export const SECOND = 1e6;
 /** The most datagrams that a history keeps. */
@@ -173,7 +173,7 @@ export class History {
   tellProcess({ at, node, to }, before) {
     this.died[node] = exists(to) ? undefined : at;
     const text = {
-      [RUNNING]: before === FROZEN ? "goes on" : "starts", [FROZEN]: "is frozen", [CRASHED]: "is killed", [GONE]: "has left",
+      [RUNNING]: before === FROZEN ? "resumes" : "starts", [FROZEN]: "is frozen", [CRASHED]: "is killed", [GONE]: "has left",
     }[to];
     this.lines.push({ at, isBad: !exists(to), texts: [[at, `${name(node)} ${text}.`]] });
   }
@@ -255,8 +255,8 @@ export class History {
     const who = some(line.who, views.others(subject), "All others") + ofWho;
     const whom = some(line.whom, this.count - 1, "all others") + ofWhom;
     const s = line.who.size === 1 ? "s" : "";
-    const [is, has, alive] = line.whom.size === 1 ? ["is", "has", "it runs"] : ["are", "have", "they run"];
-    const after = line.whom.size > 1 || died === undefined ? "" : `, ${inSeconds(at - died)} after its end`;
+    const [is, has, alive] = line.whom.size === 1 ? ["is", "has", "it is running"] : ["are", "have", "they are running"];
+    const after = line.whom.size > 1 || died === undefined ? "" : `, ${inSeconds(at - died)} after it stopped`;
     line.texts.push([at, {
       suspect: `${who} suspect${s} ${whom}.`,
       trusted: `${who} trust${s} ${whom} again.`,

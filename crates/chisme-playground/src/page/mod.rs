@@ -1,4 +1,4 @@
-//! The page: as separate files for a server, and as a single file with the engine or a history inside.
+//! The page: as separate files for a server, and as a single file with the engine or a history embedded.
 //!
 //! `play.js` has the controls, `history.js` the data from the simulator, and `picture.js` the drawings. `engine.js` sends
 //! requests to the server, or to `worker.js`, which runs the WebAssembly module.
@@ -40,7 +40,7 @@ pub(crate) fn offer(experiment: &Experiment, scenarios: &[Value], longest: Durat
 
 /// Returns the playground as a single file that needs no server and no network.
 ///
-/// `module` is this crate compiled to WebAssembly, compressed with gzip, and encoded in Base64. The script `build` makes it.
+/// `module` is this crate compiled to WebAssembly, compressed with gzip, and encoded in Base64. The `build` script produces it.
 pub fn single_file(module: &str) -> String {
     let data = format!(
         "<script type=\"text/plain\" id=\"module\">{module}</script>\n\
@@ -49,7 +49,7 @@ pub fn single_file(module: &str) -> String {
     inline(PAGE, &data)
 }
 
-/// Simulates a run again, and returns a page that shows it below a text.
+/// Replays a run, and returns an HTML report that shows the run below `text`.
 ///
 /// # Errors
 /// [`ScenarioError`] if `run` is not a run of this scenario.
@@ -65,13 +65,13 @@ pub fn report(text: &str, scenario: &Scenario, run: &Outcome) -> Result<String, 
     let interval = COUNTER_INTERVAL.max(length / MAX_COUNTS);
     let part = Part::of(detector, &mut live, length, interval, &shown);
     let mut text = format!(
-        "{text}Its time counts from the moment at which all nodes saw each other, {:.1} s after their start.\n",
+        "{text}Times are relative to cluster formation, {:.1} s after the nodes started.\n",
         live.start().as_secs_f64()
     );
     if shown.0.len() < scenario.nodes.count {
         let all = scenario.nodes.count;
         text +=
-            &format!("{} of {all} nodes are shown, those with faults among them.\n", shown.0.len());
+            &format!("{} of {all} nodes are shown, including those with faults.\n", shown.0.len());
     }
     if let Some(end) = part.flights_end() {
         text += &format!("Datagrams are shown until {:.1} s.\n", end.as_secs_f64());

@@ -1,4 +1,4 @@
-// Draws the cluster, the map of all views, and the bar of time.
+// Draws the cluster, the view matrix, and the time bar.
 
 import { ALIVE, DOWN, LEFT, PROCESSES, SECOND, STATES, SUSPECT, name } from "./history.js";
 
@@ -145,7 +145,7 @@ export function cellAt(canvas, count, event) {
 
 /** Returns in words what a cell of the map shows. */
 export function describeCell(views, [row, column]) {
-  if (!views.exists(row)) return `${name(row)} does not run.`;
+  if (!views.exists(row)) return `${name(row)} is not running.`;
   return row === column ? `This is ${name(row)} itself.` : `${name(row)} sees ${name(column)} as ${STATES[views.state(row, column)]}.`;
 }
 

@@ -21,8 +21,8 @@ const FAULTS = {
   freeze: { lasts: true, table: (group) => ({ freeze: group }), words: "frozen" },
   slow: { lasts: true, table: (group) => ({ slow: { nodes: group, per_datagram: "100ms" } }), words: "slow" },
   cut: { lasts: true, table: (group) => ({ cut: { off: group } }), words: "cut off" },
-  inbound: { lasts: true, table: (group) => ({ cut: { from: "rest", to: group } }), words: "hears nobody" },
-  outbound: { lasts: true, table: (group) => ({ cut: { from: group, to: "rest" } }), words: "heard by nobody" },
+  inbound: { lasts: true, table: (group) => ({ cut: { from: "rest", to: group } }), words: "cut inbound" },
+  outbound: { lasts: true, table: (group) => ({ cut: { from: group, to: "rest" } }), words: "cut outbound" },
   link: { lasts: true, table: (_, is) => ({ link: { from: "all", to: "all", is } }), words: "" },
 };
 /** These need a node that they do not affect. */
@@ -344,7 +344,7 @@ function drawRuns() {
   histories.forEach((history, place) => {
     const card = byId("runs").children[place] ?? newCard(place);
     const views = history.viewsAt(now);
-    const text = history.ended ?? (views.wrong ? `${views.wrong} views are not right` : "All views are right");
+    const text = history.ended ?? (views.wrong ? `${views.wrong} views are incorrect` : "All views are correct");
     const line = card.querySelector(".views");
     if (line.textContent !== text) line.textContent = text;
     line.classList.toggle("bad", views.wrong > 0 || history.ended !== null);
@@ -360,7 +360,7 @@ function drawRuns() {
     title.disabled = histories.length === 1;
     const counts = history.countsAt(now);
     const facts = [
-      ["Crash known to all after", counts.detection === undefined ? "–" : inSeconds(counts.detection)],
+      ["Crash detected by all after", counts.detection === undefined ? "–" : inSeconds(counts.detection)],
       ["False Downs", counts.false_downs ?? 0],
       ["False suspicions", counts.false_suspicions ?? 0],
       ["Datagrams sent", (counts.datagrams ?? 0).toLocaleString("en")],
@@ -369,7 +369,7 @@ function drawRuns() {
     if (card.dataset.shown === shown) return;
     card.dataset.shown = shown;
     title.textContent = titleOf(history);
-    map.setAttribute("aria-label", `Who sees whom: ${text}. Arrow keys go from cell to cell.`);
+    map.setAttribute("aria-label", `Who sees whom: ${text}. Use the arrow keys to move between cells.`);
     card.querySelector("dl").replaceChildren(...facts.flatMap(([what, value]) => [
       element("dt", {}, what), element("dd", { className: what === "False Downs" && value ? "bad" : "" }, String(value)),
     ]));
@@ -379,7 +379,7 @@ function drawRuns() {
 const titleOf = (history) => offer.detectors.find((one) => one.name === history.detector).title;
 
 function newCard(place) {
-  const title = element("button", { type: "button", title: "Show its datagrams and its story" });
+  const title = element("button", { type: "button", title: "Show this detector's datagrams and timeline" });
   title.addEventListener("click", () => { chosen = place; });
   const map = element("canvas", { tabIndex: 0 });
   map.setAttribute("role", "application");
@@ -407,7 +407,7 @@ function drawStory() {
     // The engine does not know that the page shows the loss together with that of the scenario.
     const own = kind === "link" && experiment.faults.find((fault) => fault.kind === kind && fault.at === from);
     const words = own ? describeLink(own.is) : label;
-    return [{ at: from, text: `${capitalised(words)}.` }, ...(to !== null && from < to && to <= now ? [{ at: to, text: `No longer: ${words}.` }] : [])];
+    return [{ at: from, text: `${capitalised(words)}.` }, ...(to !== null && from < to && to <= now ? [{ at: to, text: `Ended: ${words}.` }] : [])];
   });
   const all = histories[chosen].storyAt(now, MAX_LINES).concat(faults).sort((one, other) => other.at - one.at).slice(0, MAX_LINES);
   const text = all.map((line) => `${line.at} ${line.text}`).join("\n");
@@ -451,7 +451,7 @@ function listFaults() {
       });
       row.append(stop);
     }
-    const undo = element("button", { type: "button", title: "As if it had never happened" }, "Undo");
+    const undo = element("button", { type: "button", title: "Remove this fault from the history" }, "Undo");
     undo.addEventListener("click", () => {
       complain("");
       experiment.faults.splice(experiment.faults.indexOf(fault), 1);
@@ -530,7 +530,7 @@ async function start() {
     offer.scenarios.push({ name: experiment.scenario, nodes: experiment.nodes, why: "" });
   }
   for (const { name: scenario, why } of offer.scenarios) {
-    byId("scenario").append(element("option", { value: scenario, title: why }, scenario || "no faults but yours"));
+    byId("scenario").append(element("option", { value: scenario, title: why }, scenario || "none (manual faults only)"));
   }
   for (const { name: detector, title } of offer.detectors.slice(1)) {
     const box = element("input", { type: "checkbox", value: detector, checked: experiment.detectors.includes(detector) });

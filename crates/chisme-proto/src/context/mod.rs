@@ -1,8 +1,8 @@
-//! What a component sees, and what it can ask for.
+//! The context of a component: the state that it can read, and the actions that it can request.
 //!
-//! A component owns its state, reads the rest here, and never calls another component. If only one of its callers needs a
-//! result, the method returns it, and `Node` goes on from there. What several components ask for is an [`Action`]. `Node`
-//! carries the actions out in their order after the component has returned. Until then, `members` and `local` stay as they were.
+//! A component owns its state, reads shared state here, and does not call other components. If only one caller needs a
+//! result, the method returns it to `Node`. Requests that several components make are an [`Action`]. `Node` executes the
+//! actions in order after the component returns. Until then, `members` and `local` do not change.
 
 mod action;
 mod timers;

@@ -1,4 +1,4 @@
-//! The secret that people share, and how it is stretched before anything is derived from it.
+//! The cookie, which is the shared secret of a cluster, and its key stretching.
 
 use std::fmt;
 use std::num::NonZeroU32;
@@ -14,25 +14,27 @@ use zeroize::Zeroizing;
 const PBKDF2_ROUNDS: NonZeroU32 = NonZeroU32::new(42_000).expect("not zero");
 const PBKDF2_SALT: &[u8] = b"chisme cookie v1";
 
-/// The secret that the nodes of a cluster share. Its `Debug` shows nothing of it.
+/// The shared secret of a cluster. `Debug` does not reveal it.
 #[derive(Clone)]
 pub struct Cookie(SecretBox<[u8]>);
 
-/// Why a text cannot be a cookie. The text itself is never quoted.
+/// An invalid cookie. The error does not include the cookie.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CookieError {
     /// The text is empty.
-    #[error("the cookie is empty; `chisme cookie` makes a strong one")]
+    #[error("the cookie is empty; generate a strong one with `chisme cookie`")]
     Empty,
-    /// More than a secret needs.
+    /// The text is longer than 1,024 bytes.
     #[error("the cookie has {0} bytes; at most 1024 are allowed")]
     TooLong(usize),
 }
 
 impl Cookie {
-    /// Takes a cookie of 1 to 1,024 bytes. White space at its end does not count, because files and variables often end with
-    /// some. White space before it counts, unless the rest is a random key of 64 hexadecimal digits.
+    /// Creates a cookie of 1 to 1,024 bytes.
+    ///
+    /// Trailing whitespace is ignored, because files and environment variables often end with some. Leading whitespace is
+    /// significant, unless the rest is a random key of 64 hexadecimal digits.
     ///
     /// # Errors
     /// [`CookieError`] if it is empty or too long.
@@ -46,12 +48,12 @@ impl Cookie {
     }
 
     /// Returns a cookie of 32 random bytes, which needs no stretching: for tests, and for clusters within one process.
-    /// `chisme cookie` makes one that several hosts can share.
+    /// To share a cookie between hosts, generate it with `chisme cookie`.
     ///
     /// This is the only function of the crate that uses the randomness of the operating system. No node calls it.
     ///
     /// # Panics
-    /// If the operating system gives no randomness.
+    /// If the operating system's random number generator fails.
     pub fn random() -> Self {
         let mut key = Zeroizing::new([0; 32]);
         getrandom::getrandom(key.as_mut()).expect("the operating system gives randomness");
@@ -70,7 +72,7 @@ impl Cookie {
         Self(SecretBox::from(text))
     }
 
-    /// Returns the text of the cookie, to save it. Never print it.
+    /// Returns the text of the cookie, so that it can be saved. Do not log it.
     pub fn expose_secret(&self) -> &[u8] {
         self.0.expose_secret()
     }
@@ -114,12 +116,12 @@ impl PartialEq for Cookie {
 
 impl Eq for Cookie {}
 
-/// A secret of 32 bytes that is made from a cookie. That takes about 30 ms, so do it once in a process.
+/// A 32-byte secret derived from a cookie. Stretching takes about 30 ms, so do it once per process.
 #[derive(Clone)]
 pub struct StretchedCookie(Arc<SecretBox<[u8; 32]>>);
 
 impl StretchedCookie {
-    /// Stretches `cookie`, or takes it as it is if it spells a random key of 32 bytes.
+    /// Stretches `cookie` with PBKDF2. A random key of 64 hexadecimal digits is used as it is.
     pub fn stretch(cookie: &Cookie) -> Self {
         if let Some(key) = cookie.as_random_key() {
             return Self::from_bytes(*key);
@@ -143,7 +145,7 @@ impl StretchedCookie {
         self.0.expose_secret()
     }
 
-    /// Returns a cookie of 64 hexadecimal digits that leads to the same keys as the original one.
+    /// Returns a cookie of 64 hexadecimal digits that yields the same keys as the original cookie.
     pub fn to_cookie(&self) -> Cookie {
         Cookie::spelling(self.0.expose_secret())
     }

@@ -1,4 +1,4 @@
-//! One key: it authenticates datagrams, and can encrypt them.
+//! A key derived from a cookie, which authenticates datagrams and can encrypt them.
 
 use std::fmt;
 use std::str::FromStr;
@@ -21,14 +21,13 @@ pub(crate) const NONCE_LEN: usize = 24;
 const HKDF_INFO: &[u8] = b"chisme datagram key v1 ";
 const HKDF_INFO_ENCRYPTION: &[u8] = b"chisme encryption key v1 ";
 
-/// Names a key. Each datagram that was authenticated with the key, and not encrypted, has the id in its header. It tells
-/// nothing about the cookie.
+/// The id of a key, as it appears in the header of unencrypted datagrams. The id does not reveal the cookie.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct KeyId(pub(crate) u32);
 
-/// The text is not the id of a key.
+/// The text is not a valid key id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the id of a key has 8 hexadecimal digits, as in 8157f998")]
+#[error("invalid key id: expected 8 hexadecimal digits, such as 8157f998")]
 pub struct ParseKeyIdError;
 
 impl fmt::Display for KeyId {

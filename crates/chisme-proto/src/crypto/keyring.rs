@@ -1,14 +1,14 @@
 //! The keyring: the key that seals datagrams, the keys that open them, and revoked keys.
 //!
-//! A cookie is a human's secret, so it is stretched (PBKDF2) before anything is derived from it; a
-//! key of 32 random bytes, written as 64 hexadecimal digits, is taken as it is. HKDF then binds the
-//! key to the name of the cluster: another cluster is the same as another cookie.
+//! A cookie may be chosen by a person, so it is stretched (PBKDF2) before keys are derived from it. A random 32-byte key,
+//! written as 64 hexadecimal digits, is used as it is. HKDF then binds the key to the cluster name, so a different cluster
+//! name has the same effect as a different cookie.
 
 use super::{Key, KeyId, StretchedCookie};
 use crate::types::numbered;
 use crate::{ClusterName, Instant};
 
-/// The limit of keys that a ring accepts besides the one that seals.
+/// The maximum number of keys that a ring accepts in addition to the sealing key.
 pub const MAX_ACCEPTED_KEYS: usize = 4;
 
 /// The same limit, with the keys of earlier rings.
@@ -34,7 +34,8 @@ numbered! {
     }
 }
 
-/// The keys of a node: one seals datagrams, all open them.
+/// The keys of a node. One key seals (authenticates and optionally encrypts) outgoing datagrams; every key opens incoming
+/// ones.
 #[derive(Clone, Debug)]
 pub struct KeyRing {
     cluster: ClusterName,
@@ -46,10 +47,10 @@ pub struct KeyRing {
     encryption: Encryption,
 }
 
-/// A key of a node, as shown to people. It tells nothing about the cookie.
+/// The status of one key, for display. It does not reveal the cookie.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KeyStatus {
-    /// Its id.
+    /// The key id.
     pub id: KeyId,
     /// Whether this node seals datagrams with it. Every key in use opens them.
     pub seals: bool,
@@ -59,17 +60,17 @@ pub struct KeyStatus {
     pub last_used: Option<Instant>,
 }
 
-/// The report of a member about its keys.
+/// A member's report of its keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyReport {
-    /// The keys that open its datagrams, the one that seals first.
+    /// The keys that the member accepts, starting with its sealing key.
     pub keys: Vec<KeyId>,
-    /// Whether its next start finds the cookie with which it seals.
+    /// Whether the cookie of the sealing key is saved for the member's next start.
     pub saved: bool,
 }
 
 impl KeyRing {
-    /// Returns a ring with one key, which is made of the cookie and the name of the cluster.
+    /// Creates a ring with one key, derived from the cookie and the cluster name.
     pub fn new(cookie: &StretchedCookie, cluster: &ClusterName) -> Self {
         Self {
             cluster: cluster.clone(),
@@ -86,7 +87,7 @@ impl KeyRing {
         Self::new(cookie, &self.cluster).encrypting(self.encryption)
     }
 
-    /// Also opens datagrams that are sealed with the key of `cookie`, for example while that cookie is replaced.
+    /// Also accepts datagrams sealed with the key of `cookie`, for example during a key rotation.
     pub fn accepting(mut self, cookie: &StretchedCookie) -> Self {
         self.accept(cookie);
         self
@@ -117,7 +118,7 @@ impl KeyRing {
         self.encryption == Encryption::Required
     }
 
-    /// Returns the id of the key that seals.
+    /// Returns the id of the sealing key.
     pub const fn id(&self) -> KeyId {
         self.primary.id
     }
@@ -136,14 +137,14 @@ impl KeyRing {
         if before.find_revoked(self.primary.id).is_some() {
             let revoked = self.primary.id;
             let kept = before.primary.id;
-            tracing::error!(%revoked, %kept, "the cookie was revoked: the node keeps the one before");
+            tracing::error!(%revoked, %kept, "the cookie was revoked: keeping the previous cookie");
             self.primary = before.primary.clone();
         }
         self.encryption = before.encryption;
         self.revoked = before.revoked;
         for key in std::mem::take(&mut self.accepted) {
             if self.find_revoked(key.id).is_some() {
-                tracing::warn!(key = %key.id, "a cookie that was revoked stays revoked until a restart");
+                tracing::warn!(key = %key.id, "a revoked cookie stays revoked until the node restarts");
             } else if key.id != self.primary.id {
                 self.accepted.push(key);
             }
@@ -160,7 +161,7 @@ impl KeyRing {
 
     fn drop_oldest(&mut self) {
         for key in self.accepted.iter().skip(MAX_KEPT_KEYS) {
-            tracing::warn!(key = %key.id, "too many cookies: the oldest is accepted no longer");
+            tracing::warn!(key = %key.id, "too many cookies: the oldest is no longer accepted");
         }
         self.accepted.truncate(MAX_KEPT_KEYS);
     }

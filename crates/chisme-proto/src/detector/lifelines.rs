@@ -1,7 +1,7 @@
 //! Chooses the members to which this node keeps a lifeline: an idle TCP connection.
 //!
-//! If the process of a member ends, its kernel closes the lifeline at once. Then the node that has opened it
-//! probes the member. A lifeline carries no gossip, and its end proves nothing by itself. The driver owns the sockets.
+//! When a member's process exits, its kernel closes the lifeline immediately, and this node probes the member. A lifeline
+//! carries no gossip, and a closed lifeline alone proves nothing. The driver owns the sockets.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! How updates, records and messages spread. The three components do not know each other.
+//! Gossip: three independent components that spread updates, records and messages.
 //!
 //! | component | subject |
 //! |---|---|

@@ -1,6 +1,6 @@
 //! Transfers records and messages between two members: requests them, reassembles their fragments, and answers requests.
 //!
-//! It does not know what the content means. `Node` says what is wanted, and where the content for an answer is.
+//! This component does not interpret the content. `Node` decides what to request, and supplies the content for answers.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

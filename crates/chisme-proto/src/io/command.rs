@@ -1,4 +1,4 @@
-//! What an embedder can ask of a running node.
+//! Commands that an application sends to a running node.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -9,58 +9,58 @@ use crate::{
     Encryption, Endpoints, Identity, KeyId, KeyRing, NodeName, RecordEdit, StretchedCookie,
 };
 
-/// The limit of contacts in one [`Command::Connect`].
+/// The maximum number of contacts in one [`Command::Connect`].
 pub const MAX_CONTACTS: usize = 64;
 
-/// A request of the embedder to a running node.
+/// A command for a running node.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Command {
-    /// Dial these addresses, and report the answers: [`Output::Connected`].
+    /// Dial these addresses. The result is [`Output::Connected`].
     Connect {
-        /// The number that the report will have.
+        /// The id that the result will carry.
         request: RequestId,
-        /// At most [`MAX_CONTACTS`]. The node does not dial others, and reports `NoAnswer` for them.
+        /// At most [`MAX_CONTACTS`]. Further contacts are not dialled, and are reported as `NoAnswer`.
         contacts: Vec<Contact>,
     },
-    /// Measure the round trip to a member: [`Output::Ponged`].
+    /// Measure the round-trip time to a member. The result is [`Output::Ponged`].
     Ping {
-        /// The number that the answer will have.
+        /// The id that the result will carry.
         request: RequestId,
         /// The member.
         name: NodeName,
     },
-    /// Tell all members that this one, which is down, will not return. Nothing happens if it is not down.
+    /// Remove a failed member from the cluster. Does nothing unless the member is down.
     Forget(NodeName),
-    /// Leave the cluster and stop: ends in [`Output::Stopped`] within a second.
+    /// Leave the cluster and stop. [`Output::Stopped`] follows within a second.
     Leave,
-    /// The other nodes of this host, as read from the runtime directory. Replaces the last list.
+    /// Replace the list of the other nodes on this host, as read from the runtime directory.
     SetSiblings(Vec<Sibling>),
     /// Use this encryption setting from now on.
     Encrypt(Encryption),
     /// Seal with the first key of this ring from now on. All earlier keys still open datagrams.
     SetKeys(KeyRing),
-    /// Also open datagrams with the first key of this ring. The key that seals stays.
+    /// Also accept datagrams sealed with the first key of this ring. The sealing key does not change.
     AcceptKey(KeyRing),
-    /// The next start of this process finds the cookie of this key: [`KeyReport::saved`](crate::KeyReport::saved).
+    /// Record that the cookie of this key is saved for the next start: see [`KeyReport::saved`](crate::KeyReport::saved).
     SetSaved(KeyId),
-    /// Change the keys of all members: [`Output::KeysChanged`].
+    /// Change the keys of all members. The result is [`Output::KeysChanged`].
     ChangeKeys {
-        /// The number that the reports will have.
+        /// The id that the result will carry.
         request: RequestId,
         /// The change.
         change: KeyChange,
     },
-    /// Change the record of this node: [`Output::RecordEdited`].
+    /// Change the record of this node. The result is [`Output::RecordEdited`].
     EditRecord {
-        /// The number that the answer will have.
+        /// The id that the result will carry.
         request: RequestId,
         /// The change.
         edit: RecordEdit,
     },
-    /// Send a message to all members: [`Output::Published`].
+    /// Publish a message to the cluster. The result is [`Output::Published`].
     Publish {
-        /// The number that the answer will have.
+        /// The id that the result will carry.
         request: RequestId,
         /// At most [`MAX_TOPIC_BYTES`](crate::MAX_TOPIC_BYTES).
         topic: String,
@@ -69,19 +69,19 @@ pub enum Command {
     },
     /// Set the time of day, in Unix milliseconds. Without it, the node derives the time from its session.
     SetClock(u64),
-    /// This host has other addresses now. The node names these endpoints, and keeps a present one first if the host still
-    /// has it.
+    /// Report that the addresses of this host have changed. The node advertises these endpoints, and keeps a current
+    /// endpoint first if the host still has its address.
     SetAddresses {
-        /// The endpoints to name, the best one first.
+        /// The endpoints to advertise, best first.
         endpoints: Endpoints,
         /// All addresses of the host. The endpoints are only some of them.
         all: Vec<IpAddr>,
     },
-    /// Look up the seeds now, and not only when the settings say so.
+    /// Resolve the seeds now, without waiting for the next interval.
     ResolveSeeds,
-    /// Add these members as if a member had reported them, without spreading the updates. The
-    /// embedder vouches for them. If some do not exist, the node finds them down like others. It
-    /// skips itself, members that it knows better, and unusable endpoints.
+    /// Add these members as if a peer had reported them, without broadcasting the updates. Members that do not exist are
+    /// detected as down in the usual way. The node skips itself, members for which it has newer information, and unusable
+    /// endpoints.
     Assume(Vec<Identity>),
 }
 
@@ -90,11 +90,12 @@ pub enum Command {
 pub struct Contact {
     /// The address to dial.
     pub addr: SocketAddr,
-    /// If set, this node joins only the node of that name. Another one that answers is asked for its address.
+    /// If set, join only the node with this name. If a different node answers, it is asked for the address of the wanted
+    /// node.
     pub wanted_name: Option<NodeName>,
 }
 
-/// Another node of this host.
+/// Another node on this host.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sibling {
     /// Its name.
@@ -108,15 +109,17 @@ pub struct Sibling {
 pub enum KeyChange {
     /// Change no key. The members only report theirs.
     None,
-    /// Open datagrams with the key of this cookie, unless it was revoked. The cookie travels encrypted with the present key.
+    /// Accept the key of this cookie, unless it was revoked. The cookie is sent encrypted with the current key.
     Accept(StretchedCookie),
-    /// Open datagrams with this key, which this node accepts.
+    /// Make the members accept a key that this node already accepts.
     Share(KeyId),
-    /// Seal datagrams with this key, which this node accepts. Members that do not accept it yet get it.
+    /// Seal datagrams with a key that this node accepts. Members that do not have the key yet receive it.
     Seal(KeyId),
     /// Reject datagrams with this key. A member that still seals with it keeps it.
     Revoke(KeyId),
-    /// Seal with this key, and reject all others. Before that, ask for [`Seal`](Self::Seal). If a member then reports that
-    /// it seals with another key, another change runs: this one would divide the cluster.
+    /// Seal with this key, and reject all others.
+    ///
+    /// Send [`Seal`](Self::Seal) first. If a member then reports a different sealing key, another key rotation is in
+    /// progress, and `Only` would split the cluster.
     Only(KeyId),
 }

@@ -1,4 +1,4 @@
-//! What a node tells its embedder of the members and of itself.
+//! Events and status that a node reports about its members and itself.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use crate::{
     NodeState, NotReady, Reachability, Record, Rejection, Session,
 };
 
-/// The limit of source addresses with reports of their own about rejected datagrams.
+/// The maximum number of source addresses for which rejected datagrams are reported separately.
 pub const MAX_REJECTION_SOURCES: usize = 256;
 
 /// One member as this node sees it.
@@ -20,22 +20,22 @@ pub struct MemberView {
     pub name: NodeName,
     /// Its state.
     pub state: MemberState,
-    /// The run of its process. A restart begins a new one.
+    /// The session of its process. A restart begins a new session.
     pub session: Session,
     /// Its addresses. Its services are offered at the first one of each family, which is where it answers this node.
     pub endpoints: Endpoints,
     /// Whether it answers this node directly.
     pub reachability: Reachability,
-    /// Only for this node itself, if it advertises the address of a NAT: an address that its own host has.
+    /// Set only for the local node, if it advertises a NAT address: an address of its own host.
     pub host_ip: Option<IpAddr>,
-    /// Whether it is suspected, and the kernel of its host answers this node: the process is busy, and may come back.
+    /// Whether the member is suspect while its host still answers this node: the process is busy, and may recover.
     pub is_busy: bool,
-    /// Whether it is shown as left although it has not announced its exit: a user has removed it, or this node has lost its
-    /// name and with it all members.
+    /// Whether the member is shown as left without having announced it: a user removed it, or this node lost its name and
+    /// with it all members.
     pub is_forgotten: bool,
     /// Why it is down. None in every other state.
     pub down_cause: Option<DownCause>,
-    /// Since when it is up, down or left. A suspicion does not change that.
+    /// When the member came up, went down or left. A suspicion does not change this time.
     pub since: Instant,
     /// Its tags and services. Empty unless it is up.
     pub record: Arc<Record>,
@@ -60,7 +60,7 @@ impl MemberView {
     }
 }
 
-/// A change of the node's view, or something that an operator should see.
+/// A change in the node's view of the cluster, or a condition that an operator should know about.
 ///
 /// For one member, `Up` alternates with `Down` or `Left`. `Suspect`, `Busy` and `Recovered` come between.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,13 +70,13 @@ pub enum Event {
     Up(MemberView),
     /// A member is suspected. It still counts as up.
     Suspect(MemberView),
-    /// A suspected member is busy: the kernel of its host answers, but its process does not. It has more time than others.
+    /// A suspected member is busy: its host answers, but its process does not. The longer `busy_timeout` applies.
     Busy(MemberView),
     /// A member has refuted the suspicion.
     Recovered(MemberView),
     /// A member has failed. [`MemberView::down_cause`] says why.
     Down(MemberView),
-    /// A member has left. Or it was down before, and a user has said that it will not return.
+    /// A member has left, or a user has removed a member that was down.
     Left(MemberView),
     /// The endpoints or the record of a member have changed while it was up.
     Updated(MemberView),
@@ -86,11 +86,11 @@ pub enum Event {
     Reachable(MemberView),
     /// The endpoints or the record of this node have changed.
     SelfUpdated(MemberView),
-    /// Members are missing, and nobody answers this node: it may be cut off.
+    /// Members are missing and no member answers: this node may be isolated.
     CutOff,
-    /// This node is no longer cut off: a member answers again, or none is unreachable.
+    /// This node is no longer isolated: a member answers again, or none is unreachable.
     Reconnected,
-    /// Two live nodes have one name.
+    /// Two live nodes have the same name.
     NameConflict {
         /// The name.
         name: NodeName,
@@ -110,7 +110,7 @@ pub enum Event {
         /// The reason.
         reason: Refusal,
     },
-    /// No member reaches this node at the address that it was told to advertise.
+    /// No member reaches this node at its configured advertised address.
     Unreached {
         /// The advertised address.
         advertised: SocketAddr,
@@ -129,16 +129,17 @@ pub enum Event {
     },
 }
 
-/// How well a node reaches others.
+/// A node's connectivity to its cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Connectivity {
-    /// When the last datagram of another node came.
+    /// When the last datagram from another node arrived.
     pub last_heard: Option<Instant>,
-    /// What the node knows of its cluster.
+    /// The state of the node.
     pub state: NodeState,
-    /// Whether a node has refused this one, or it has lost its name, and none has let it in since.
+    /// Whether this node was refused or lost its name, and has not been admitted since.
     pub is_refused: bool,
-    /// Whether the node has once had the same members and records as a peer. That follows up to a few seconds after its join.
+    /// Whether the node's members and records have matched those of a peer at least once. This can take a few seconds after
+    /// the join.
     pub is_synced: bool,
     /// Why the node is joining. None in every other state.
     pub not_ready: Option<NotReady>,
@@ -155,7 +156,7 @@ pub struct NodeStatus {
     pub tombstones: usize,
     /// The number of names with a replay window.
     pub windows: usize,
-    /// The keys that open datagrams, the one that seals first.
+    /// The accepted keys, starting with the sealing key.
     #[doc(hidden)]
     pub keys: Vec<KeyStatus>,
     /// The encryption setting.

@@ -1,4 +1,4 @@
-//! What a driver hands to a node.
+//! The inputs that a driver passes to a node.
 
 use std::net::SocketAddr;
 
@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use super::Output;
 use super::{Command, Contact, LifelineId, ProbeId};
 
-/// The limit of seed addresses that a node keeps. It drops the others.
+/// The maximum number of seed addresses that a node keeps. Further addresses are dropped.
 pub const MAX_SEEDS: usize = 256;
 
 /// An input of a node: see [`Node::handle_input`](crate::Node::handle_input).
@@ -15,29 +15,29 @@ pub const MAX_SEEDS: usize = 256;
 pub enum Input<'a> {
     /// A datagram has arrived.
     Datagram {
-        /// The source address. With another transport than UDP: the address to which answers to the sender go.
+        /// The source address. With a transport other than UDP, the address to which replies are sent.
         from: SocketAddr,
         /// The payload. The node rejects it if it is longer than [`MAX_DATAGRAM`](crate::MAX_DATAGRAM) bytes.
         bytes: &'a [u8],
     },
-    /// The host of a member says that no process listens where a probe was sent: an ICMP "port unreachable".
+    /// A member's host refused a probe with ICMP "port unreachable": no process listens on the port.
     Refused(ProbeId),
     /// The kernel of a member's host has answered [`Output::ProbeHost`].
     HostAnswered(ProbeId),
-    /// The connection of [`Output::OpenLifeline`] has ended, or could not be opened.
+    /// The connection of [`Output::OpenLifeline`] has closed, or could not be opened.
     LifelineEnded {
-        /// The number from the output.
+        /// The id from the output.
         lifeline: LifelineId,
         /// Whether the member had accepted the connection.
         was_open: bool,
     },
-    /// A request of the embedder.
+    /// A command from the application.
     Command(Command),
-    /// The answer to [`Output::ResolveSeeds`]: all addresses that the seeds stand for now.
+    /// The answer to [`Output::ResolveSeeds`]: all addresses to which the seeds currently resolve.
     /// At most [`MAX_SEEDS`] are kept.
     SeedsResolved(Vec<Contact>),
-    /// The answer to [`Output::ResolveSeeds`] if a seed gave no answer: the addresses that are known nevertheless. They are
-    /// no evidence that this node is the [first](crate::NodeState::First).
+    /// The answer to [`Output::ResolveSeeds`] if a seed could not be resolved: the addresses that are known anyway. An
+    /// incomplete list is no evidence that this node is the [first](crate::NodeState::First).
     SeedsUnanswered(Vec<Contact>),
     /// The answer to [`Output::ProbeSeed`].
     SeedProbed {
@@ -46,7 +46,7 @@ pub enum Input<'a> {
         /// The result of the connection attempt.
         port: SeedPort,
     },
-    /// The moment of [`Node::poll_timeout`](crate::Node::poll_timeout) has come.
+    /// The deadline from [`Node::poll_timeout`](crate::Node::poll_timeout) has passed.
     Timeout,
 }
 

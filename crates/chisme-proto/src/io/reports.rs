@@ -18,17 +18,17 @@ pub struct ContactReport {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ContactResult {
-    /// The node is a member now, and so is this one in its view.
+    /// The two nodes are now members of one cluster.
     Joined(NodeName),
     /// The node was a member already.
     AlreadyKnown(NodeName),
-    /// The address leads back to this node.
+    /// The address belongs to this node.
     Ourselves,
-    /// Another node than the expected one has answered. It was not joined.
+    /// A node other than the expected one answered. It was not joined.
     SomebodyElse(NodeName),
-    /// One of the two nodes refuses the other one.
+    /// One of the two nodes refused the other.
     Refused(Refusal),
-    /// The settings do not allow its network.
+    /// The address is outside the allowed networks.
     NotAllowed,
     /// No authentic answer has arrived: no node is there, or it has another cookie or cluster name.
     NoAnswer,
@@ -38,25 +38,25 @@ impl fmt::Display for ContactResult {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Joined(name) => write!(f, "joined {name}"),
-            Self::AlreadyKnown(name) => write!(f, "{name} is a member"),
-            Self::Ourselves => f.write_str("leads back to this node"),
+            Self::AlreadyKnown(name) => write!(f, "{name} is already a member"),
+            Self::Ourselves => f.write_str("this node's own address"),
             Self::SomebodyElse(name) => {
-                write!(f, "{name} lives there, not the node that was asked for")
+                write!(f, "{name} answered instead of the requested node")
             }
             Self::Refused(reason) => write!(f, "refused: {reason}"),
             Self::NotAllowed => f.write_str("outside of the networks that this node allows"),
             Self::NoAnswer => {
-                f.write_str("no answer: nobody there, or a different cookie or cluster name")
+                f.write_str("no answer: no node there, UDP blocked, a different cookie or cluster name, or encryption required")
             }
         }
     }
 }
 
-/// Why a node does not let another one join.
+/// Why a node refuses to let another node join.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Refusal {
-    /// The two write in different protocol versions.
+    /// The two nodes use different protocol versions.
     #[error("incompatible protocol versions: {by} speaks {theirs}, this node speaks {ours}")]
     Version {
         /// The other node.
@@ -66,9 +66,9 @@ pub enum Refusal {
         /// The versions of this node.
         ours: VersionRange,
     },
-    /// One has a short name, and the other a long one.
+    /// One node has a short name, and the other a long name.
     #[error(
-        "{by} uses {theirs} names and this node {ours} ones: a cluster uses one kind (give --sname or --name to all)"
+        "{by} uses {theirs} names but this node uses {ours} names: start all nodes with --sname, or all with --name"
     )]
     NameKind {
         /// The other node.
@@ -80,7 +80,7 @@ pub enum Refusal {
     },
     /// A live node already has the name.
     #[error(
-        "the name {name} is taken by a live node at {holder}; choose another name or stop that one"
+        "the name {name} is taken by a live node at {holder}; choose another name or stop that node"
     )]
     NameConflict {
         /// The name.
@@ -90,20 +90,20 @@ pub enum Refusal {
     },
     /// The clock of the newcomer is more than ten years ahead.
     #[error(
-        "the clock of {name} is more than ten years ahead of the cluster's: set it and start again"
+        "the clock of {name} is more than ten years ahead of the cluster's: correct the clock and restart the node"
     )]
     SessionTooFar {
         /// The newcomer.
         name: NodeName,
     },
-    /// The member table of the node that was asked is full.
-    #[error("{by} already holds as many members up as it may (max_members)")]
+    /// The cluster has reached `max_members`.
+    #[error("the cluster is full: {by} has reached its member limit (max_members)")]
     Full {
         /// The node that refused.
         by: NodeName,
     },
     /// The cookie of the newcomer was revoked.
-    #[error("{by} says that this cookie was revoked: get the present one from a member")]
+    #[error("{by} reports that this cookie was revoked: get the current cookie from a member")]
     RevokedKey {
         /// The node that refused.
         by: NodeName,

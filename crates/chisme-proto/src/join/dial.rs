@@ -1,6 +1,6 @@
-//! The calling end of the handshake: sends Hello and Proof with retries, and handles the answers.
+//! The calling side of the handshake: sends Hello and Proof with retries, and handles the answers.
 //!
-//! PROTOCOL.md shows the handshake under "Joining".
+//! protocol.md shows the handshake under "Joining".
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -177,7 +177,7 @@ impl Join {
         }
     }
 
-    /// A peer has answered a Hello of this node. PROTOCOL.md lists the cases under "Joining".
+    /// A peer has answered a Hello of this node. protocol.md lists the cases under "Joining".
     pub(crate) fn handle_hello_ack(
         &mut self,
         peer: &Peer,

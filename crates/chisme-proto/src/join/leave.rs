@@ -1,4 +1,4 @@
-//! Leaves the cluster: the node tells some members, and stops once a few have acknowledged it.
+//! Graceful leave: notifies some members, and stops the node once a few have acknowledged.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

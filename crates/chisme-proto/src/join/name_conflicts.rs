@@ -1,7 +1,7 @@
-//! Name conflicts: two processes want one name. The present holder is asked whether it is still there. If this node
-//! is the holder, it asks the newer process.
+//! Resolves name conflicts between two processes. The node checks that the current holder of the name is still alive. If
+//! this node is the holder, it checks the newer process.
 //!
-//! PROTOCOL.md lists the cases under "Name conflicts".
+//! protocol.md lists the cases under "Name conflicts".
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

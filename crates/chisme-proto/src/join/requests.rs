@@ -1,4 +1,4 @@
-//! Requests of the embedder, `connect` and `ping`, until they are answered.
+//! Tracks the application's `connect` and `ping` requests until they complete.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

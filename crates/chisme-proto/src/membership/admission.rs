@@ -1,7 +1,7 @@
 //! Admission: checks what others report about members before it changes the member table.
 //!
-//! [`Admission::check_sender`] checks the sender of a datagram, which is alive as it sends. [`Admission::check_update`] checks what it says of
-//! others. PROTOCOL.md lists the updates that are withheld, with the reasons, under "State of a member".
+//! [`Admission::check_sender`] checks the sender of a datagram, which is evidently alive. [`Admission::check_update`] checks
+//! its updates about other members. protocol.md lists the withheld updates under "State of a member".
 
 use super::{LocalMember, Members, Peer};
 use crate::types::{Id, LAST_INCARNATION};

@@ -1,7 +1,7 @@
-//! Notices high churn: hundreds of members join or leave, as when a large cluster starts or restarts.
+//! Detects high churn: hundreds of members join or leave, as when a large cluster starts or restarts.
 //! A newcomer to a large cluster sees the same while it gets the member table.
 //!
-//! Each change then has to cost less. PROTOCOL.md says under "High churn" what the components do differently.
+//! The components then spend less on each change: see protocol.md, "High churn".
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Membership events: what users are told when the view of a member changes.
+//! Membership events: what the application receives when the view of a member changes.
 
 use crate::{DownCause, Event, MemberState, MemberView, Reachability, Record};
 

@@ -1,10 +1,10 @@
-//! What this node believes about the cluster and about itself. All components read it, and only `Node` changes it.
+//! This node's view of the cluster and of itself. All components read it, and only `Node` changes it.
 //!
 //! | file | subject |
 //! |---|---|
 //! | `table`, `entry` | the member table, and one member in it; `hash_order` and `addresses` store them compactly |
 //! | `admission` | which updates may change the table |
-//! | `events` | what users are told of a change |
+//! | `events` | membership events for the application |
 //! | `tombstones` | members that are down or have left |
 //! | `neighbours` | the gossip overlay |
 //! | `churn` | whether many members join or leave at present |

@@ -1,4 +1,4 @@
-//! What the embedder wants: [`Command`].
+//! Executes each [`Command`] from the application.
 
 use super::{Node, Phase};
 use crate::context::Spread;

@@ -1,4 +1,4 @@
-//! The handshake: `join` leads it, and `Node` lets the peers in. PROTOCOL.md shows it under "Joining".
+//! Admits peers during the handshake, which `join` runs. See protocol.md, "Joining".
 
 use std::net::SocketAddr;
 

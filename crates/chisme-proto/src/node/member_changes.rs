@@ -65,7 +65,7 @@ impl Node {
         if self.counters.members_over_limit == 1 {
             tracing::warn!(
                 max_members = self.config.max_members,
-                "the cluster has more members than max_members allows: set it higher, alike on all nodes"
+                "the cluster has more members than max_members allows: raise it to the same value on all nodes"
             );
         }
     }

@@ -1,4 +1,4 @@
-//! Offers the services of a member where it answers, and marks a member that answers this node nowhere.
+//! Offers a member's services at the address where it answers, and marks members that are unreachable from this node.
 //!
 //! `path::reachability` has the schedule, `path::validation` sends the probes, and the member table has the result.
 

@@ -1,4 +1,4 @@
-//! What leaves the node: datagrams, and events for the embedder.
+//! The send path: outgoing datagrams, and events for the application.
 
 use std::net::SocketAddr;
 
@@ -8,7 +8,7 @@ use crate::types::Id;
 use crate::wire::{Body, ContentKind, Item};
 use crate::{Event, Output, Session};
 
-/// The limit of datagrams that wait for the driver. Others are dropped and counted.
+/// The maximum number of datagrams queued for the driver. Further datagrams are dropped and counted.
 pub const MAX_OUTPUTS: usize = 16_384;
 
 impl Node {

@@ -1,4 +1,4 @@
-//! What this node knows of its cluster: joining, first, joined or cut off. This is the only place that decides it.
+//! Decides the state of this node: joining, first, joined or cut off.
 
 use super::Node;
 use crate::context::Spread;
@@ -7,7 +7,7 @@ use crate::types::{Id, Status};
 use crate::{Connectivity, NodeState, NotReady, Output};
 
 impl Node {
-    /// Returns what this node knows of its cluster, and when it last heard a member.
+    /// Returns the state of this node, and when it last heard from a member.
     pub fn reach(&self) -> Connectivity {
         let state = self.local.state;
         let is_member = state.has_joined();

@@ -1,4 +1,4 @@
-//! Timers: each wakes the component that has set it.
+//! Dispatches each expired timer to the component that set it.
 
 use super::{Components, Node, Phase};
 use crate::Output;
@@ -17,7 +17,7 @@ impl Node {
             self.timers.set_earlier(Timer::Seeds, self.now);
             self.run(|components, cx| components.pubsub.resumed(cx));
         }
-        tracing::warn!(late_ms = late.as_millis(), "the process was stopped; deadlines moved");
+        tracing::warn!(late_ms = late.as_millis(), "the process was paused; extending timeouts");
         true
     }
 

@@ -87,7 +87,9 @@ impl Node {
 
     /// Others would take the next records or messages of this session for old ones.
     fn abandon_session(&mut self) {
-        tracing::warn!("a member has made up a record version or message number of this node");
+        tracing::warn!(
+            "a member reported a record version or message number this node has not used"
+        );
         self.start_session_above(self.local.session);
     }
 

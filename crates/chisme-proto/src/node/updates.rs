@@ -1,4 +1,4 @@
-//! What a member says of others: broadcast updates, and pages of the member table.
+//! Applies what a member reports about other members: broadcast updates, and pages of the member table.
 //!
 //! Admission checks each update before it changes the member table.
 

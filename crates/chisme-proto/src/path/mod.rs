@@ -1,5 +1,5 @@
-//! How datagrams reach a member. `validation` finds the address at which it answers, `reachability` schedules that for members
-//! with services, and `mtu` finds the longest datagram that arrives. They are three components, which do not know each other.
+//! Network paths to members, in three independent components. `validation` finds the address at which a member answers,
+//! `reachability` schedules that check for members with services, and `mtu` finds the largest datagram that arrives.
 
 pub(crate) mod mtu;
 pub(crate) mod reachability;

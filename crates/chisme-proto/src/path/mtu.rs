@@ -1,6 +1,6 @@
 //! MTU discovery: falls back to shorter datagrams if long ones are lost, and tries long ones again later.
 //!
-//! Some paths, such as tunnels, drop long datagrams silently. One length holds for all members. PROTOCOL.md has the rule
+//! Some paths, such as tunnels, drop long datagrams silently. One length holds for all members. protocol.md has the rule
 //! under "Gossip and anti-entropy".
 
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Decides when readers get `Missed`: whenever this node cannot show that it has every message.
+//! Decides when subscribers receive `Missed`: whenever this node cannot show that it has every message.
 
 use std::time::Duration;
 

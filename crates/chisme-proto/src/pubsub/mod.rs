@@ -1,13 +1,13 @@
-//! Publish and subscribe: every reader gets each confirmed message, or `Missed`.
+//! Publish and subscribe: delivers messages in order to subscribers, and reports possible gaps as `Missed`.
 //!
-//! A sender numbers its messages, and `gossip` spreads them. A reader sees from the numbers what it lacks. No later message
-//! shows that the last one is missing, so a sender announces its number as a *checkpoint*, which anti-entropy covers.
+//! A sender numbers its messages, and `gossip` spreads them. A receiver detects gaps from the numbers. No later message
+//! reveals that the last one is missing, so a sender announces its number as a *checkpoint*, which anti-entropy covers.
 //!
 //! | file | subject |
 //! |---|---|
 //! | `publish` | the messages of this node: waiting, retransmission, confirmation, checkpoints |
 //! | `streams` | the messages of others: order, gaps, departed senders |
-//! | `missed` | when readers get `Missed` |
+//! | `missed` | when subscribers receive `Missed` |
 //! | `log` | the last messages of all senders |
 
 mod log;

@@ -1,4 +1,4 @@
-//! Publishes the messages of this node, sends them again until members confirm them, and announces checkpoints.
+//! Publishes the messages of this node, retransmits them until members confirm them, and announces checkpoints.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! Opens inbound datagrams: authenticates and parses them, and rejects those that are not for this node.
 //!
-//! PROTOCOL.md has the order of the checks, under "Receiving". The last check is in `replay`.
+//! protocol.md has the order of the checks, under "Receiving". The last check is in `replay`.
 
 use std::net::SocketAddr;
 

@@ -3,9 +3,9 @@
 //! The node sends the change to each member until the member reports its keys. The node itself starts to seal with the new
 //! key last, because members that have not heard of the change must still understand it.
 //!
-//! Two members that change the keys at the same time could divide the cluster: each makes some others reject the key of
-//! the other one. So a member that is asked to accept a key, or to seal with it, refuses another key for a while, and
-//! no two new keys are accepted by all at the same time.
+//! Two concurrent rotations could split the cluster, because each would make some members reject the other's key. So a
+//! member that is asked to accept a key, or to seal with it, refuses other keys for a while. Two new keys then cannot be
+//! accepted by the whole cluster at the same time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

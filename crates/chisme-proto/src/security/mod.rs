@@ -1,4 +1,4 @@
-//! Who may speak: every datagram passes this component, in both directions.
+//! Authentication and replay protection. Every datagram passes through this component, in both directions.
 //!
 //! | file | subject |
 //! |---|---|

@@ -1,7 +1,7 @@
 //! A map by name hash for the replay windows, which each datagram reads.
 //!
-//! The first bits of a hash choose a short, sorted list. So a search waits for memory twice, where a tree of thousands of
-//! senders waits at each level.
+//! The first bits of a hash select a short, sorted list. A lookup therefore costs two cache misses, whereas a tree of
+//! thousands of senders costs one at each level.
 
 use crate::types::NameHash;
 

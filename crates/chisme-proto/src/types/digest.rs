@@ -1,11 +1,11 @@
-//! Digests of the member table. Two nodes that know the same have the same digests.
+//! Digests of the member table for anti-entropy. Nodes with the same view have the same digests.
 //!
 //! The digest of several members is the sum of their digests, so their order does not matter. Only members that are up count.
 //! Healthy nodes may differ in suspicions, incarnations and tombstones, so these do not count.
 //!
 //! To find out which members differ, two nodes compare the digests of buckets. A bucket holds the members whose name hashes
 //! begin with the same bits. A larger cluster has more buckets with shorter digests. Together they always take 512 bytes.
-//! PROTOCOL.md has the formulas under "Sections".
+//! protocol.md has the formulas under "Sections".
 
 use super::NameHash;
 use crate::Session;

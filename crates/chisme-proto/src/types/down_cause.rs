@@ -9,7 +9,8 @@ numbered! {
     /// The evidence on which a member was declared down.
     #[non_exhaustive]
     pub enum DownReason {
-        /// The member answered no probe, neither directly nor through relays. Its host may be dead, or the network partitioned.
+        /// The member answered no probe, either directly or through relays. Its host may be dead, or the network
+        /// partitioned.
         NoResponse = 0 "no_response",
         /// The host of the member is up, and reports that no process listens on the member's port. A firewall that rejects all
         /// traffic looks the same.
@@ -24,13 +25,14 @@ numbered! {
 
 /// Why a member is down, and which node detected it.
 ///
-/// `Display` gives one line for people, such as `no response for 3.3 s, also through relays (reported by a@lab, confirmed)`.
+/// `Display` gives one line for people, such as `no response for 3.3 s, even through relays (reported by a@lab, confirmed)`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DownCause {
     /// The evidence of the node that detected the failure.
     pub reason: DownReason,
-    /// How long that node had probed the member in vain, in whole milliseconds. Zero for [`DownReason::Restarted`].
+    /// How long that node had probed the member without an answer, in whole milliseconds. Zero for
+    /// [`DownReason::Restarted`].
     pub silence: Duration,
     /// The member that detected the failure. This node then probed the failed member itself, and got no answer either.
     /// None if this node detected the failure.
@@ -54,7 +56,7 @@ impl fmt::Display for DownCause {
         let seconds = self.silence.as_secs_f64();
         match self.reason {
             DownReason::NoResponse => {
-                write!(f, "no response for {seconds:.1} s, also through relays")?;
+                write!(f, "no response for {seconds:.1} s, even through relays")?;
             }
             DownReason::ProcessExited => f.write_str("the process exited")?,
             DownReason::Frozen => write!(f, "frozen for {seconds:.1} s while its host answered")?,

@@ -5,20 +5,20 @@ use std::net::{IpAddr, SocketAddr, SocketAddrV4, SocketAddrV6};
 
 use ipnet::IpNet;
 
-/// The default UDP port of a node. If another process has it, the next 15 are tried.
+/// The default UDP port of a node. If it is in use, the next 15 ports are tried.
 pub const DEFAULT_PORT: u16 = 4747;
 
-/// The number of ports, counted from [`DEFAULT_PORT`], that the nodes of one host take by default.
+/// The number of ports, starting at [`DEFAULT_PORT`], that the nodes on one host use by default.
 pub const PORT_SPAN: u16 = 16;
 
-/// The UDP port at which a node asks the kernel of a member's host, see [`Output::ProbeHost`](crate::Output::ProbeHost). No node opens it. Where a firewall
-/// drops such datagrams, a process that freezes for some seconds is called Down.
+/// The UDP port for host probes: see [`Output::ProbeHost`](crate::Output::ProbeHost). No node listens on it. If a firewall
+/// drops these probes, a process that pauses for a few seconds is declared down.
 pub const KERNEL_PORT: u16 = 4746;
 
 /// The limit of further addresses of one member.
 pub(crate) const MAX_EXTRA_ENDPOINTS: usize = 4;
 
-/// Where a member may be reached: an IPv4 address, an IPv6 address, or both, and further ones to try.
+/// The addresses of a member: an IPv4 address, an IPv6 address, or both, plus fallback addresses.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Endpoints {
     /// The first endpoint for peers with an IPv4 socket.
@@ -55,12 +55,12 @@ impl Endpoints {
         self.v4.map(SocketAddr::V4).into_iter().chain(self.v6.map(SocketAddr::V6))
     }
 
-    /// Returns all endpoints: first those of [`iter`](Self::iter), then the further ones.
+    /// Returns all endpoints: those of [`iter`](Self::iter), then the fallback addresses.
     pub fn all(&self) -> impl Iterator<Item = SocketAddr> + use<> {
         self.iter().chain(self.more.into_iter().flatten())
     }
 
-    /// Returns whether `addr` is one of them.
+    /// Returns whether `addr` is one of the endpoints.
     pub fn contains(&self, addr: SocketAddr) -> bool {
         let addr = canonical(addr);
         self.all().any(|known| known == addr)
@@ -91,7 +91,7 @@ impl Endpoints {
         self.more[free] = Some(addr);
     }
 
-    /// Makes an endpoint the first of its family. The one that was first becomes a further one.
+    /// Makes an endpoint the first of its family. The previous first endpoint becomes a fallback address.
     pub fn prefer(&mut self, addr: SocketAddr) {
         let addr = canonical(addr);
         let old_first = self.of_family(addr);
@@ -144,7 +144,7 @@ impl Endpoints {
         }
     }
 
-    /// Returns whether there is none.
+    /// Returns whether there are no endpoints.
     pub const fn is_empty(&self) -> bool {
         self.v4.is_none() && self.v6.is_none()
     }
@@ -167,7 +167,7 @@ pub(crate) fn canonical(addr: SocketAddr) -> SocketAddr {
     SocketAddr::new(addr.ip().to_canonical(), addr.port())
 }
 
-/// Returns whether an address is in one of these networks. If there are none, it is allowed.
+/// Returns whether an address is in one of these networks. An empty list allows every address.
 pub fn is_allowed(ip: IpAddr, networks: &[IpNet]) -> bool {
     let ip = ip.to_canonical();
     networks.is_empty() || networks.iter().any(|network| network.contains(&ip))

@@ -4,14 +4,14 @@ use std::fmt;
 
 use super::{Endpoints, NodeName};
 
-/// The identity of a node: of this one at its start, or of a member that somebody vouches for.
+/// The identity of a node: the local node at startup, or a member given to [`Command::Assume`](crate::Command::Assume).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     /// Its name, unique in its cluster.
     pub name: NodeName,
-    /// New for every start of the process, and growing: see [`Session::new`].
+    /// Its session, which must increase with every start of the process: see [`Session::new`].
     pub session: Session,
-    /// Where the others reach it; may be empty if [`Config::endpoint_is_guess`](crate::Config::endpoint_is_guess) is set.
+    /// Where peers reach it. May be empty if [`Config::endpoint_is_guess`](crate::Config::endpoint_is_guess) is set.
     pub endpoints: Endpoints,
 }
 
@@ -46,7 +46,7 @@ impl Session {
         Self::new(self.unix_millis() + 1, random)
     }
 
-    /// Returns the session as one number, as datagrams have it.
+    /// Returns the session as the number that datagrams carry.
     pub const fn to_u64(self) -> u64 {
         self.0
     }

@@ -1,4 +1,4 @@
-//! Handles that name a member, a probe or a request.
+//! Ids of members, probes and requests.
 
 use super::{NameHash, Session};
 
@@ -65,6 +65,6 @@ impl ShortId {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ProbeToken(pub(crate) [u8; 4]);
 
-/// Names a request, so that its answer can be told from others. The driver chooses a number that no open request has.
+/// An id that matches a result to its request. The driver chooses an id that no pending request uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId(pub u64);

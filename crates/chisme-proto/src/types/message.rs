@@ -5,21 +5,21 @@ use std::sync::Arc;
 
 use crate::{NodeName, Session};
 
-/// The longest message, in bytes of topic and data together.
+/// The maximum size of a message in bytes, including its topic.
 pub const MAX_MESSAGE_BYTES: usize = 16 * 1024;
 
-/// The longest topic of a message, in bytes.
+/// The maximum length of a topic, in bytes.
 pub const MAX_TOPIC_BYTES: usize = 128;
 
 /// A message that a member has published.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Message {
-    /// The member. It may be this node itself.
+    /// The publisher, which may be this node.
     pub from: NodeName,
     /// The session of the member when it published the message.
     pub session: Session,
-    /// The number of the message, from 1. It goes on if a running process takes a new session.
+    /// The publisher's message number, starting at 1. Numbering continues if a running process takes a new session.
     pub number: u64,
     /// The topic.
     pub topic: Arc<str>,
@@ -34,16 +34,17 @@ impl Message {
     }
 }
 
-/// What a subscriber gets.
+/// An item that a subscriber receives.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Received {
     /// A message.
     Message(Message),
-    /// Messages may be missing before this point, of any sender and topic. Reload whatever the messages keep up to date.
+    /// Messages of any sender and topic may be missing before this point. Reload any state that the messages keep up to
+    /// date.
     Missed,
 }
 
-/// Why publishing a message failed. [`may_have_been_delivered`](Self::may_have_been_delivered) tells the two kinds apart.
+/// Why publishing a message failed. Check [`may_have_been_delivered`](Self::may_have_been_delivered) before you retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum PublishError {
@@ -52,10 +53,10 @@ pub enum PublishError {
     Topic,
     /// The message has more than [`MAX_MESSAGE_BYTES`].
     #[error(
-        "the message was not sent: it may have {MAX_MESSAGE_BYTES} bytes with its topic, this one has {0}; send the name of the data instead"
+        "the message was not sent: the limit is {MAX_MESSAGE_BYTES} bytes including the topic, and this one has {0}; send a reference to the data instead"
     )]
     TooLong(usize),
-    /// Too many messages of this node wait for their confirmation.
+    /// Too many messages of this node are awaiting confirmation.
     #[error("the message was not sent: too many messages of this node are in flight; retry later")]
     Busy,
     /// The node was still [joining](crate::NodeState::Joining) after 5 s.
@@ -75,7 +76,7 @@ pub enum PublishError {
 }
 
 impl PublishError {
-    /// Returns whether some readers may get the message. If not, a retry cannot duplicate it.
+    /// Returns whether some subscribers may receive the message. If not, a retry cannot duplicate it.
     pub const fn may_have_been_delivered(self) -> bool {
         matches!(self, Self::NotConfirmed)
     }

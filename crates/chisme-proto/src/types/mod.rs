@@ -1,4 +1,4 @@
-//! Plain values that all other modules share. They know neither the wire format nor the state of a node.
+//! Plain value types that all other modules share, independent of the wire format and of node state.
 
 pub(crate) mod digest;
 mod down_cause;

@@ -6,13 +6,13 @@ use std::sync::Arc;
 
 use ring::digest;
 
-/// The longest name of a node, in bytes, host included.
+/// The maximum length of a node name in bytes, including the host.
 pub const MAX_NAME_LEN: usize = 255;
 
-/// The longest name of a cluster, in bytes.
+/// The maximum length of a cluster name, in bytes.
 pub const MAX_CLUSTER_NAME_LEN: usize = 64;
 
-/// The name of a node, `name@host`: the key by which a cluster knows a member.
+/// A node name, `name@host`, which identifies a member in its cluster.
 ///
 /// Both parts consist of ASCII letters, digits, `_`, `-` and `.`; the whole is at most 255 bytes.
 /// As in Erlang, a host with a dot makes the name *long*, one without makes it *short*.
@@ -74,7 +74,7 @@ impl fmt::Debug for NameHash {
     }
 }
 
-/// Whether a cluster uses host names without a dot or fully qualified ones; never both.
+/// Whether a node name has a short or a fully qualified host name. All members of a cluster use the same kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NameKind {
     /// `node1@host`
@@ -83,16 +83,16 @@ pub enum NameKind {
     Long,
 }
 
-/// Why a text is not a name; it quotes the text and says what is allowed.
+/// An invalid node name or cluster name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum NameError {
-    /// No `@`, or nothing on one side of it.
+    /// The `@` is missing, or one of the two parts is empty.
     #[error("{0:?} is not a node name: it must look like name@host")]
     NotNameAtHost(String),
-    /// A character that names do not have.
+    /// The name contains a character that is not allowed.
     #[error(
-        "{name:?} is not a name: {character:?} is not allowed (letters, digits, '_', '-' and '.' are)"
+        "{name:?} is not a name: {character:?} is not allowed; use letters, digits, '_', '-' and '.'"
     )]
     Character {
         /// The rejected text.
@@ -101,22 +101,22 @@ pub enum NameError {
         character: char,
     },
     /// Longer than the limit.
-    #[error("a name may have {limit} bytes, this one has {len}: {start:?}...")]
+    #[error("the name {start:?}... is too long: {len} bytes, but the limit is {limit}")]
     TooLong {
-        /// How it begins.
+        /// The start of the name.
         start: String,
         /// Its length in bytes.
         len: usize,
         /// The limit in bytes.
         limit: usize,
     },
-    /// A cluster name without a character.
-    #[error("the name of a cluster may not be empty")]
+    /// The cluster name is empty.
+    #[error("the cluster name must not be empty")]
     Empty,
 }
 
 impl NodeName {
-    /// Reads `name@host`.
+    /// Parses `name@host`.
     ///
     /// # Errors
     /// [`NameError`] if the text is not `name@host`, too long, or has a character that is not allowed.
@@ -193,12 +193,12 @@ impl fmt::Display for NameKind {
     }
 }
 
-/// The name of a cluster. Nodes of different clusters ignore each other: it is part of the key.
+/// A cluster name. It is an input to key derivation, so nodes of different clusters ignore each other.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClusterName(Arc<str>);
 
 impl ClusterName {
-    /// Reads the name of a cluster: 1 to 64 bytes of letters, digits, `_`, `-` and `.`.
+    /// Parses a cluster name: 1 to 64 bytes of letters, digits, `_`, `-` and `.`.
     ///
     /// # Errors
     /// [`NameError`] if it is empty, too long, or has a character that is not allowed.

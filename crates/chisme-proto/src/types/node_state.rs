@@ -1,23 +1,23 @@
-//! Whether a node knows enough of its cluster to answer for it.
+//! The join state of a node, and the reasons why a node is not ready.
 
 use std::net::SocketAddr;
 
 use super::numbered;
 
 numbered! {
-    /// What a node knows of its cluster.
+    /// The state of a node in relation to its cluster.
     #[derive(Default)]
     pub enum NodeState {
-        /// The node has reason to expect members, and is not one of them yet. It may also have been refused, or have lost its
-        /// name to another process.
+        /// The node expects other members and has not joined them yet. It may also have been refused, or have lost its name
+        /// to another process.
         #[default]
         Joining = 0 "joining",
-        /// The node has never had a peer and expects none: it has no seeds, they name nobody else, or no node runs at
-        /// their addresses. `require_seeds` accepts less evidence.
+        /// The node has had no peer and expects none: it has no seeds, they resolve to no other node, or no node runs at
+        /// their addresses. With `require_seeds`, the last case does not count.
         First = 1 "first",
         /// The node is a member. It stays joined if all its peers leave, or if their processes are seen to exit.
         Joined = 2 "joined",
-        /// Members are unreachable, and nobody answers the node.
+        /// The node is isolated: members are unreachable, and no member answers.
         CutOff = 3 "cut_off",
     }
 }
@@ -36,19 +36,19 @@ pub enum NotReady {
     /// A seed has not been resolved, so other nodes may exist.
     #[error("the seeds have not been resolved: check DNS")]
     SeedsUnresolved,
-    /// The seeds name other nodes, and none of them has let this node in yet.
-    #[error("the seeds name other nodes, and none of them has answered yet")]
+    /// The seeds resolve to other nodes, and none of them has admitted this node yet.
+    #[error("the seeds resolve to other nodes, but none of them has answered yet")]
     SeedsSilent,
     /// A process accepts TCP connections at this seed address, but does not answer the handshake.
     #[error(
-        "a node runs at the seed {0} but does not answer: check the cookie, the cluster name, encryption and the UDP port"
+        "the seed {0} accepts TCP but does not answer: check the cookie, the cluster name, encryption and the UDP port"
     )]
     SeedIgnoresNode(SocketAddr),
-    /// The previous process of this node had peers, which may still find it.
-    #[error("the node had peers before its restart, and waits for them")]
+    /// The previous process of this node had peers, which may still reconnect.
+    #[error("the node had peers before its restart and is waiting for them to reconnect")]
     FormerPeers,
     /// A node has refused this one, or another process has its name.
-    #[error("the cluster refuses this node: the log has the reason")]
+    #[error("the cluster refuses this node: see the log for the reason")]
     Refused,
     /// The node is leaving the cluster, or has stopped.
     #[error("the node is leaving the cluster, or has stopped")]

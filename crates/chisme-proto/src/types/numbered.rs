@@ -2,7 +2,7 @@
 
 /// A text is not the name of any variant of an enum.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{text:?} is none of {}", known.join(", "))]
+#[error("{text:?} is not one of {}", known.join(", "))]
 pub struct UnknownName {
     pub(crate) text: String,
     pub(crate) known: Vec<&'static str>,

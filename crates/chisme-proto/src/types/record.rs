@@ -1,4 +1,4 @@
-//! A member's record: its tags and services, their limits, and edits. `metadata` spreads it.
+//! A member's record: its tags and services, their limits, and edits. `metadata` publishes it.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -6,19 +6,19 @@ use std::sync::{Arc, LazyLock};
 
 use super::{UnknownName, numbered};
 
-/// The longest encoding of a record, in bytes.
+/// The maximum size of an encoded record, in bytes.
 pub const MAX_RECORD_BYTES: usize = 16 * 1024;
 
-/// The longest key of a tag or of a service's metadata, in bytes.
+/// The maximum length of a tag key or service metadata key, in bytes.
 pub const MAX_KEY_BYTES: usize = 128;
 
-/// The longest value of a tag or of a service's metadata, in bytes.
+/// The maximum length of a tag value or service metadata value, in bytes.
 pub const MAX_VALUE_BYTES: usize = 4_096;
 
-/// The longest name or id of a service, in bytes.
+/// The maximum length of a service name or id, in bytes.
 pub const MAX_SERVICE_NAME_BYTES: usize = 128;
 
-/// The longest version text of a service, in bytes.
+/// The maximum length of a service version, in bytes.
 pub const MAX_SERVICE_VERSION_BYTES: usize = 128;
 
 /// The longest host name of a service, and the longest of its labels (RFC 1035, section 2.3.4).
@@ -27,11 +27,11 @@ const MAX_LABEL_BYTES: usize = 63;
 
 /// The record of a member: its tags, and the services that it offers.
 ///
-/// Only its owner changes it. Others see it while the member is up. The last version counts.
+/// Only the owner changes its record. Other members see the latest version while the owner is up.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Record {
-    /// Free text by key.
+    /// The member's key-value tags.
     pub tags: BTreeMap<String, String>,
     /// The services by [id](Service::id).
     pub services: BTreeMap<String, Service>,
@@ -43,7 +43,7 @@ pub struct Record {
 pub struct Service {
     /// The name by which clients find it: ASCII letters, digits, `_`, `-`, `.`, `/` and `#`.
     pub name: String,
-    /// Tells this instance from the other services of its member. By default it is the name.
+    /// The instance id, unique among the services of its member. Defaults to the name.
     pub id: String,
     /// An IP address or a host name. If it is empty, the service is at the addresses of its member. `0.0.0.0` and `::` stand
     /// for those of one family.
@@ -52,18 +52,18 @@ pub struct Service {
     pub tags: Vec<String>,
     /// Free text, such as `2.3.1`; may be empty.
     pub version: String,
-    /// Where it listens; 0 if it has no port.
+    /// The port of the service, or 0 if it has none.
     pub port: u16,
-    /// Whether it can be used.
+    /// Whether the service accepts requests.
     pub status: ServiceStatus,
-    /// How often weighted selection takes it, compared with others; 0 is never.
+    /// The relative weight for weighted selection. An instance with weight 0 is not selected.
     pub weight: u16,
-    /// Free text by key.
+    /// Free-form key-value metadata.
     pub metadata: BTreeMap<String, String>,
 }
 
 impl Service {
-    /// Returns a service that runs, with weight 1, and without version and metadata. Port 0 means that it has no port.
+    /// Creates a running service with weight 1, and without version and metadata. Port 0 means that it has no port.
     pub fn new(name: &str, port: u16) -> Self {
         Self {
             name: name.to_owned(),
@@ -114,14 +114,14 @@ impl Service {
         self
     }
 
-    /// Sets the weight. A service with weight 0 is never chosen.
+    /// Sets the weight. Weighted selection skips a service with weight 0.
     #[must_use]
     pub const fn weight(mut self, weight: u16) -> Self {
         self.weight = weight;
         self
     }
 
-    /// Adds an entry of metadata, or changes its value.
+    /// Adds a metadata entry, or changes its value.
     #[must_use]
     pub fn metadata(mut self, key: &str, value: &str) -> Self {
         self.metadata.insert(key.to_owned(), value.to_owned());
@@ -151,58 +151,58 @@ impl Service {
 }
 
 numbered! {
-    /// Whether a service can be used. Only [`Running`](Self::Running) ones are routed to.
+    /// The status of a service instance. Only [`Running`](Self::Running) instances receive traffic.
     #[derive(Default)]
     #[non_exhaustive]
     pub enum ServiceStatus {
         /// Not ready yet.
         Starting = 0 "starting",
-        /// Takes work.
+        /// Accepts requests.
         #[default]
         Running = 1 "running",
-        /// Finishes what it has and takes nothing new.
+        /// Finishes its current requests and accepts no new ones.
         Draining = 2 "draining",
-        /// Takes nothing for a while.
+        /// Temporarily accepts no requests.
         Paused = 3 "paused",
-        /// Takes nothing, because a health check has failed.
+        /// Accepts no requests, because a health check has failed.
         Failing = 4 "failing",
     }
 }
 
-/// Why a record cannot be changed in this way. Nothing has changed then.
+/// Why a record or an edit is invalid. A failed edit leaves the record unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RecordError {
-    /// The whole would be longer than others take.
+    /// The encoded record would exceed [`MAX_RECORD_BYTES`].
     #[error(
         "the record would have {bytes} bytes, and may have {limit}: remove tags, or keep the \
-         data elsewhere and publish where it is",
+         data elsewhere and publish its location",
         limit = MAX_RECORD_BYTES
     )]
     TooLarge {
-        /// Its length, encoded.
+        /// The encoded length in bytes.
         bytes: usize,
     },
-    /// A key or a name of nothing.
-    #[error("a {what} may not be empty")]
+    /// A key or a name is empty.
+    #[error("a {what} must not be empty")]
     Empty {
         /// The kind of text, such as a tag's key.
         what: &'static str,
     },
     /// Longer than its limit.
-    #[error("a {what} may have {limit} bytes, this one has {len}: {start:?}...")]
+    #[error("a {what} is limited to {limit} bytes, but has {len}: {start:?}...")]
     TooLong {
         /// The kind of text, such as a tag's key.
         what: &'static str,
-        /// How it begins.
+        /// The start of the text.
         start: String,
         /// Its length in bytes.
         len: usize,
         /// The limit in bytes.
         limit: usize,
     },
-    /// A key with a character that would not survive a command line.
-    #[error("{text:?} is no {what}: {character:?} is not allowed in it")]
+    /// The text contains a character that is not allowed.
+    #[error("{text:?} is not a valid {what}: {character:?} is not allowed in it")]
     Character {
         /// The kind of text, such as a tag's key.
         what: &'static str,
@@ -211,9 +211,9 @@ pub enum RecordError {
         /// The first character that is not allowed.
         character: char,
     },
-    /// A name that services do not have.
+    /// The service name contains a character that is not allowed.
     #[error(
-        "{name:?} is no name of a service: {character:?} is not allowed (letters, digits, '_', '-', '.', '/' and '#' are)"
+        "{name:?} is not a valid service name: {character:?} is not allowed; use letters, digits, '_', '-', '.', '/' and '#'"
     )]
     ServiceName {
         /// The rejected value.
@@ -222,20 +222,18 @@ pub enum RecordError {
         character: char,
     },
     /// The address of a service is neither an IP address nor a host name.
-    #[error(
-        "{0:?} is no address of a service: expected an IP address or a host name, without a port"
-    )]
+    #[error("invalid service address {0:?}: expected an IP address or a host name, without a port")]
     Address(String),
     /// There is no such status.
-    #[error("the status of a service: {0}")]
+    #[error("invalid service status: {0}")]
     Status(#[from] UnknownName),
     /// The id is in use on this node.
     #[error(
-        "this node has registered a service {0:?} already: deregister it first, or give the new one another id"
+        "the service {0:?} is already registered on this node: deregister it first, or use a different id"
     )]
     AlreadyRegistered(String),
     /// There is no such service.
-    #[error("this node has not registered a service {0:?}")]
+    #[error("the service {0:?} is not registered on this node")]
     NotRegistered(String),
 }
 
@@ -249,7 +247,7 @@ pub enum RecordEdit {
     SetTags(BTreeMap<String, String>),
     /// Adds these tags, or changes their values.
     MergeTags(BTreeMap<String, String>),
-    /// Removes the tags with these keys, as far as there are any.
+    /// Removes the tags with these keys. Missing keys are ignored.
     RemoveTags(Vec<String>),
     /// Adds a service that is not registered yet.
     Register(Service),
@@ -264,7 +262,7 @@ pub enum RecordEdit {
     },
     /// Removes the service with this id.
     Deregister(String),
-    /// Makes all of these changes, one after another. If one of them fails, or the result breaks a limit, makes none.
+    /// Applies these changes in order, atomically: if one fails or the result exceeds a limit, none is applied.
     All(Vec<Self>),
 }
 

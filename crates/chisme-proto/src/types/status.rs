@@ -3,21 +3,21 @@
 use super::numbered;
 
 numbered! {
-    /// How this node sees a member.
+    /// The state of a member, as this node sees it.
     pub enum MemberState {
-        /// It answers.
+        /// The member answers probes.
         Alive = 0 "alive",
-        /// A probe of it failed. It counts as up until the suspicion ends.
+        /// A probe failed. The member counts as up until the suspicion times out.
         Suspect = 1 "suspect",
-        /// It was concluded to have failed.
+        /// The member was declared failed.
         Down = 2 "down",
-        /// It has left the cluster.
+        /// The member has left the cluster.
         Left = 3 "left",
     }
 }
 
 impl MemberState {
-    /// Alive or Suspect.
+    /// Returns whether the member is alive or suspect.
     pub const fn is_up(self) -> bool {
         matches!(self, Self::Alive | Self::Suspect)
     }

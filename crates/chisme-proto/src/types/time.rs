@@ -3,9 +3,9 @@
 use std::ops::{Add, Sub};
 use std::time::Duration;
 
-/// A moment, in nanoseconds since a start that the driver chose.
+/// A monotonic time, in nanoseconds since a start that the driver chooses.
 ///
-/// It must never go back. It says nothing about the time of day.
+/// It must not decrease, and is unrelated to the time of day.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Instant(u64);
 

@@ -1,16 +1,16 @@
 //! The range of protocol versions that a node speaks.
 
-/// The protocol versions that a node speaks, both ends included.
+/// The inclusive range of protocol versions that a node supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VersionRange {
-    /// The oldest.
+    /// The oldest supported version.
     pub min: u8,
-    /// The newest.
+    /// The newest supported version.
     pub max: u8,
 }
 
 impl VersionRange {
-    /// Returns the version in which both write. A node writes in its lowest version, so the two must have the same.
+    /// Returns the version that both nodes send, if any. A node sends its lowest version, so the lowest versions must match.
     pub fn common(self, other: Self) -> Option<u8> {
         (self.min == other.min).then_some(self.min)
     }

@@ -30,7 +30,7 @@ impl Record {
         record_to_bytes(self).len()
     }
 
-    /// Checks every name, key and value, and the length of the whole.
+    /// Validates every name, key and value, and the encoded length.
     ///
     /// # Errors
     /// [`RecordError`] quotes what is wrong, and names the limit.
@@ -43,7 +43,7 @@ impl Record {
     /// Returns the record after a change.
     ///
     /// # Errors
-    /// [`RecordError`] if the change asks for what is not there, or its result breaks a limit.
+    /// [`RecordError`] if the edit refers to a missing service, or its result is invalid.
     #[doc(hidden)]
     pub fn edited(&self, edit: RecordEdit) -> Result<Self, RecordError> {
         let mut record = self.clone();

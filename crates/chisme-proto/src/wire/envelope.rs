@@ -1,12 +1,11 @@
 //! The envelope of every datagram: a fixed header, a body of sections, and a tag over both. The body may be encrypted.
 //!
-//! This module knows keys and byte offsets, nothing of what a body means. See PROTOCOL.md, "Datagrams".
+//! This module handles keys and byte offsets, and does not interpret the body. See protocol.md, "Datagrams".
 
 use crate::crypto::{Key, KeyId, KeyRing, NONCE_LEN, TAG_LEN};
 use crate::{Rejection, Session};
 
-/// The longest datagram, in bytes of UDP payload, that is sent or taken in: what fits an IPv6
-/// packet of minimum size (1,280 bytes less 48 of headers).
+/// The maximum datagram size, in bytes of UDP payload. It fits the minimum IPv6 MTU: 1,280 bytes less 48 bytes of headers.
 pub const MAX_DATAGRAM: usize = 1_232;
 
 /// The length of datagrams that pass every path: the last to which MTU discovery falls back.

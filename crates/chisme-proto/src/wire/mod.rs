@@ -1,4 +1,4 @@
-//! The wire format: how values become bytes, and back. It does not know when a datagram is sent: see PROTOCOL.md.
+//! The wire format: encoding and decoding of datagrams. protocol.md specifies when each datagram is sent.
 //!
 //! From the outside in, a datagram is an `envelope` around `sections`, one of which holds one of the `bodies`. `codec` encodes
 //! the fields. `packer` divides lists among datagrams. `encoded_record` and `encoded_message` have the bytes of a whole record and

@@ -1,4 +1,4 @@
-//! The sections inside the envelope: sender, body, digest, revoked keys and padding. See PROTOCOL.md, "Sections".
+//! The sections inside the envelope: sender, body, digest, revoked keys and padding. See protocol.md, "Sections".
 
 use super::codec::Encode;
 use super::{Body, Kind, Malformed, decode_all, encode, encoded_len, envelope};

@@ -10,7 +10,8 @@ use crate::types::NameHash;
 /// The limit of remembered records. Beyond it, all are forgotten, which only ends their sharing.
 const MAX_SHARED: usize = 65_536;
 
-/// The last record that any of several nodes has read of each member: see [`Config::shared_records`](crate::Config::shared_records).
+/// A cache of each member's latest record, shared by several nodes: see
+/// [`Config::shared_records`](crate::Config::shared_records).
 ///
 /// Clones refer to the same records. A node gets a shared record only after it has received the same bytes itself, so sharing
 /// does not change what a node knows or sends.

@@ -1,4 +1,4 @@
-//! `chisme-sim list`: the scenarios by folder, and the purpose of each.
+//! `chisme-sim list`: lists the scenarios and their purpose, by folder.
 
 use std::process::ExitCode;
 
@@ -30,7 +30,7 @@ pub(crate) fn list(args: &ListArgs) -> anyhow::Result<ExitCode> {
     if let Some(dir) = dir
         && scenarios.is_empty()
     {
-        complain(&format!("no scenario in {}: it has no file *.toml", dir.display()));
+        complain(&format!("no scenario in {}: it contains no *.toml file", dir.display()));
     }
     Ok(ExitCode::SUCCESS)
 }

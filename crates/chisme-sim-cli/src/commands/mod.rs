@@ -1,4 +1,4 @@
-//! The commands of `chisme-sim`, one in each file.
+//! The subcommands of `chisme-sim`, one per file.
 
 pub(crate) mod list;
 pub(crate) mod play;

@@ -1,4 +1,4 @@
-//! `chisme-sim play`: the HTTP server of the playground. It accepts only requests of its own page.
+//! `chisme-sim play`: the playground's HTTP server. It accepts only same-origin requests.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
@@ -48,7 +48,7 @@ pub(crate) fn play(args: &PlayArgs) -> anyhow::Result<ExitCode> {
     runtime.block_on(async {
         let listener = listen(args.port).await?;
         out(&format!(
-            "The playground is at http://{}/ (Ctrl-C ends it)\n",
+            "The playground is at http://{}/ (press Ctrl-C to stop)\n",
             listener.local_addr()?
         ))?;
         axum::serve(listener, router).await?;
@@ -60,13 +60,13 @@ pub(crate) fn play(args: &PlayArgs) -> anyhow::Result<ExitCode> {
 fn scenarios(dir: Option<&Path>) -> Result<BTreeMap<String, Scenario>, UsageError> {
     let (listed, wrong) = load::all(None, dir)?;
     for error in &wrong {
-        complain(&format!("left out: {error}"));
+        complain(&format!("skipped: {error}"));
     }
     let mut all = BTreeMap::new();
     for Listed { scenario, .. } in listed {
         if all.contains_key(&scenario.name) {
             complain(&format!(
-                "several scenarios are called {:?}: the page offers only one of them",
+                "several scenarios are named {:?}: the page offers only one of them",
                 scenario.name
             ));
             continue;
@@ -101,7 +101,7 @@ async fn handle(
             Response::error(500, &format!("The simulator has crashed: {error}"))
         })
     } else {
-        Response::error(403, "only the page of this address may ask")
+        Response::error(403, "cross-origin requests are not allowed")
     };
     let status =
         StatusCode::from_u16(response.status).expect("the playground uses HTTP status codes");

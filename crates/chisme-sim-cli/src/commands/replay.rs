@@ -22,10 +22,10 @@ pub(crate) fn replay(args: &ReplayArgs) -> anyhow::Result<ExitCode> {
     let point = scenario.points().remove(0);
     if !point.is_empty() {
         let at = results::settings(&point);
-        complain(&format!("at {at}, the first point of its grid: others come with --set"));
+        complain(&format!("using the first grid point, {at}: select another with --set"));
     }
     let Some(outcome) = sweep.run_one(&scenario, &point, args.seed) else {
-        complain("interrupted before the run had ended");
+        complain("interrupted before the run finished");
         return Ok(ExitCode::from(EXIT_INTERRUPTED));
     };
     if args.verbose {

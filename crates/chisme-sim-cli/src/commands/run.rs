@@ -42,7 +42,7 @@ pub(crate) fn run(args: &RunArgs) -> anyhow::Result<ExitCode> {
     let judged: Vec<Judged> = batches.iter().flat_map(Batch::judged).collect();
     print_results(args, &batches, &judged, &stop)?;
     if stop.load(Ordering::Relaxed) {
-        complain("interrupted: what is told above is what was done by then");
+        complain("interrupted: the results above are partial");
         return Ok(ExitCode::from(EXIT_INTERRUPTED));
     }
     let mut worst = Verdict::Passed;
@@ -62,7 +62,7 @@ fn reject_duplicate_names(loaded: &[Loaded]) -> Result<(), UsageError> {
     for pair in names.windows(2) {
         if pair[0] == pair[1] {
             return Err(UsageError::new(format!(
-                "two of these scenarios are called {:?}, and a table would not tell them apart: run one at a time, or rename a file",
+                "two of the selected scenarios are named {:?}: run them separately, or rename one file",
                 pair[0]
             )));
         }
@@ -153,7 +153,7 @@ fn write_report(
     stop: &Arc<AtomicBool>,
 ) -> anyhow::Result<()> {
     if stop.load(Ordering::Relaxed) {
-        complain("interrupted: the report is not written");
+        complain("interrupted: no report was written");
         return Ok(());
     }
     let mut chosen = None;
@@ -185,7 +185,7 @@ fn shrink_first(batches: &[Batch], stop: &Arc<AtomicBool>) -> Option<Shrunk> {
         complain(&format!("shrunk: save it as {file}\n    again: {replay}"));
         return Some(shrunk);
     }
-    complain("nothing to shrink: no run has failed by itself; a target is of all seeds together");
+    complain("nothing to shrink: no single run failed; targets apply to all seeds together");
     None
 }
 

@@ -34,7 +34,7 @@ pub(crate) fn run(args: &SwarmArgs, stop: &Arc<AtomicBool>) -> anyhow::Result<Ex
         return Ok(report_failure(args, &scenario, &outcome, stop));
     }
     if stop.load(Ordering::Relaxed) {
-        complain("interrupted: none of them has failed by then");
+        complain("interrupted: no scenario had failed so far");
         return Ok(ExitCode::from(EXIT_INTERRUPTED));
     }
     Ok(ExitCode::SUCCESS)
@@ -132,7 +132,7 @@ impl RandomScenarios {
         let dir = args.scenario_dir.dir.as_deref();
         let Loaded { scenario, .. } = load::one(word, dir, &Overrides::none())?;
         if scenario.swarm.is_none() {
-            let wrong = format!("{word:?} has no [swarm], which says within what is drawn");
+            let wrong = format!("{word:?} has no [swarm] table: add one with the random ranges");
             return Err(UsageError::new(wrong).into());
         }
         // If the ranges are invalid, every seed fails, so one check before the first run is

@@ -1,4 +1,4 @@
-//! The table that says who is called down, by whom, and when.
+//! Formats the table of Down events: which group was declared down, by which group, and when.
 
 use chisme_sim::outcome::FaultDowns;
 use chisme_terminal::{Cell, Table};
@@ -11,7 +11,7 @@ pub(crate) fn table(all: &[FaultDowns]) -> String {
     if all.is_empty() {
         return String::new();
     }
-    let header = ["FAULT", "DOWN", "CALLED BY", "REASON", "DOWNS", "FIRST AFTER", "LAST AFTER"];
+    let header = ["FAULT", "DOWN", "DECLARED BY", "REASON", "DOWNS", "FIRST AFTER", "LAST AFTER"];
     let mut table = Table::new(false, &header);
     for downs in all.iter().take(MAX_ROWS) {
         let cells = [

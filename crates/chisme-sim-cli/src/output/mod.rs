@@ -1,4 +1,4 @@
-//! What the commands write: `results`, `downs` and `progress` on the terminal, and a `report` as a file.
+//! Command output: `results`, `downs` and `progress` on the terminal, and a `report` as a file.
 
 mod downs;
 pub(crate) mod progress;

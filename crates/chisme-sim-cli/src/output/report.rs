@@ -1,4 +1,4 @@
-//! Writes reports: the page of the playground, with the history of a run inside.
+//! Writes HTML reports: the playground page with the history of a run embedded.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -17,7 +17,7 @@ pub(crate) fn probe(report: &Report) -> Result<(), UsageError> {
     let Some(path) = &report.path else { return Ok(()) };
     if path.as_os_str() == "-" {
         return Err(UsageError::new(
-            "--report - names no file: stdout has what is told of the runs; name a file, or ./- for one that is called so",
+            "--report cannot write to stdout, which carries the results: give a file name, or ./- for a file named -",
         ));
     }
     probe_file(path)

@@ -65,10 +65,9 @@ pub(crate) fn table(outcomes: &[Outcome], colours: bool) -> String {
         table.add_row(row(point));
     }
     let mut text = table.render() + "\n";
-    text +=
-        "FALSE DOWNS leaves out the Downs that a fault explains, until 20 s after it has ended.\n";
+    text += "FALSE DOWNS excludes Down events that a fault explains, up to 20 s after the fault ends.\n";
     if points.iter().any(|point| point.second().is_some()) {
-        text += "In brackets: foca alone, as it comes, on the same network.\n";
+        text += "In brackets: foca alone, with its own settings, on the same network.\n";
     }
     text
 }
@@ -203,7 +202,7 @@ pub(crate) fn known_misses(batches: &[Batch]) -> String {
         for name in chisme_sim::no_longer_missed(&batch.scenario, &batch.results) {
             _ = writeln!(
                 text,
-                "{scenario}: {name} is no longer missed: take it out of known_misses"
+                "{scenario}: {name} is no longer missed: remove it from known_misses"
             );
         }
     }
@@ -239,7 +238,7 @@ fn expectation(line: &Expectation) -> String {
         Some(got) => with_unit(got, line.unit),
         None => "nothing to measure".to_owned(),
     };
-    format!("{} {got}, wanted at most {}", line.what, with_unit(line.wanted, line.unit))
+    format!("{} {got}, expected at most {}", line.what, with_unit(line.wanted, line.unit))
 }
 
 fn with_unit(value: f64, unit: &str) -> String {

@@ -1,4 +1,4 @@
-//! The catalog: all scenarios that have a name, from a folder on disk and from the program itself.
+//! The catalog: all named scenarios, from a folder on disk and built into the program.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -71,7 +71,7 @@ impl Catalog {
         if let Some(dir) = dir {
             if !dir.is_dir() {
                 return Err(UsageError::new(format!(
-                    "scenarios are looked for in {}, which is no folder here: name another with --dir DIR or CHISME_SIM_DIR, or none",
+                    "scenario folder {} is not a directory: correct or unset --dir or CHISME_SIM_DIR",
                     dir.display()
                 )));
             }

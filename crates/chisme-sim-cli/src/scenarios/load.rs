@@ -177,7 +177,7 @@ pub(crate) fn point(overrides: &Overrides) -> Result<Point, UsageError> {
     for text in &overrides.set {
         let Some((key, value)) = text.split_once('=') else {
             return Err(UsageError::new(format!(
-                "--set {text:?} is no setting: give the path of a key and a value, as network.loss=0.2 or fault.0.for=\"1m\""
+                "--set {text:?} is invalid: expected KEY=VALUE, such as network.loss=0.2 or fault.0.for=\"1m\""
             )));
         };
         // A word that is not a TOML value counts as a string, because shells remove quotation

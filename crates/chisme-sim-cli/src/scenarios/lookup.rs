@@ -1,11 +1,11 @@
-//! Decides what a word of the command line stands for. The first match counts:
+//! Resolves a command-line argument to scenarios. The first match wins:
 //!
 //! 1. a file
 //! 2. a scenario of the catalog: `partitions/bridge`, or `bridge` if only one scenario has that name
 //! 3. a folder of the catalog
 //! 4. a folder on disk that contains scenarios
 //!
-//! A word that ends with `/` always stands for a folder.
+//! An argument that ends with `/` selects a folder.
 
 use std::path::Path;
 
@@ -53,7 +53,7 @@ pub(super) fn select(word: &str, dir: Option<&Path>) -> Result<Selection, UsageE
         return Ok(Selection::Named(Entry::file("", &exact)));
     }
     let catalog = Catalog::open(dir)
-        .map_err(|error| UsageError::new(format!("{word:?} is no file, and {error}")))?;
+        .map_err(|error| UsageError::new(format!("{word:?} is not a file, and {error}")))?;
     // `partitions/bridge.toml` is a path in the catalog, but a missing `bridge.toml` is a missing file.
     let without_extension = word.strip_suffix(".toml").filter(|stem| stem.contains('/'));
     match catalog.matching(without_extension.unwrap_or(word))[..] {
@@ -62,7 +62,7 @@ pub(super) fn select(word: &str, dir: Option<&Path>) -> Result<Selection, UsageE
         ref several => {
             let paths: Vec<String> = several.iter().map(|entry| entry.path()).collect();
             Err(UsageError::new(format!(
-                "several scenarios are called {word:?}: name one of {}",
+                "several scenarios are named {word:?}: choose one of {}",
                 paths.join(", ")
             )))
         }
@@ -89,7 +89,7 @@ pub(super) fn select_folder(
         return Err(UsageError::new(skipped.reason.clone()));
     }
     if path.is_dir() {
-        return Err(UsageError::new(format!("no scenario in {word}: it has no file *.toml")));
+        return Err(UsageError::new(format!("no scenario in {word}: it contains no *.toml file")));
     }
     Err(not_found(word, dir, &catalog))
 }

@@ -1,7 +1,7 @@
 //! Finds and reads the scenarios that a command line names.
 //!
-//! The `catalog` contains the files of a folder and the built-in scenarios. `lookup` decides what a word stands for,
-//! `load` reads it, and `replay_command` names it again in the command that repeats a run.
+//! The `catalog` contains the files of a folder and the built-in scenarios. `lookup` resolves an argument,
+//! `load` reads the scenario, and `replay_command` builds the command that replays a run.
 
 mod catalog;
 pub(crate) mod load;

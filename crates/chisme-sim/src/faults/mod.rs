@@ -127,7 +127,7 @@ impl Faults {
     /// Ends a fault. Returns how often it had an effect.
     pub(crate) fn stop(&mut self, id: FaultId, world: &mut World) -> u64 {
         if self.cluster != id.cluster {
-            panic!("a fault of another cluster: end it there");
+            panic!("the fault belongs to another cluster");
         }
         self.end(id.number, world);
         self.all[id.number].effects

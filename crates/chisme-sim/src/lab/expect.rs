@@ -64,7 +64,7 @@ pub(super) fn describe_miss(line: &Expectation) -> String {
     let Expectation { what, wanted, unit, .. } = line;
     let unit = if unit.is_empty() { String::new() } else { format!(" {unit}") };
     match line.got {
-        Some(got) => format!("{what} is {}{unit}, not at most {wanted}{unit}", short(got)),
+        Some(got) => format!("{what} is {}{unit}, expected at most {wanted}{unit}", short(got)),
         None => format!("{what}: there was nothing to measure"),
     }
 }
@@ -93,7 +93,7 @@ mod tests {
         let told =
             |scenario: &Scenario, figures: &Figures| verdict(&judge(scenario, figures, None));
         let Verdict::Unexpected(cause) = told(&scenario(""), &figures) else { panic!("missed") };
-        assert!(cause.contains("false_downs is 3, not at most 2"), "{cause}");
+        assert!(cause.contains("false_downs is 3, expected at most 2"), "{cause}");
         assert!(cause.contains("detection.p99: there was nothing to measure"), "{cause}");
         let known = scenario("known_misses = ['false_downs', 'detection.p99']");
         assert_eq!(told(&known, &figures), Verdict::Passed);

@@ -1,4 +1,4 @@
-//! A run that pauses at any moment and goes on later, and tells its history. The playground and reports show such runs.
+//! A run that advances step by step and records its history, for the playground and for reports.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use crate::world::{End, panics, seconds};
 /// A running scenario. Its history is that of [`run`](crate::run) with the same scenario and seed.
 ///
 /// Time counts from the moment at which the views were complete, as the times of faults do. To change the faults, create
-/// another one: the history before the first changed fault is the same again.
+/// a new `Live`: the history before the first changed fault stays the same.
 ///
 /// ```
 /// use chisme_sim::{Live, scenario::Scenario, secs};
@@ -55,7 +55,7 @@ pub struct HistoryPart {
     pub receipts: Vec<Receipt>,
     /// The counters since the start.
     pub counts: Counts,
-    /// Why the run has ended: a rule was broken, or a node has panicked.
+    /// Why the run ended: an invariant was violated, or a node panicked.
     pub ended: Option<Verdict>,
 }
 

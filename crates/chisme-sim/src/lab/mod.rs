@@ -3,7 +3,7 @@
 //! - `run` runs a scenario once and returns its `outcome`. `expect` compares the figures with the expectations, and
 //!   `error_log` collects errors that nodes log.
 //! - `topology` builds the subnets of a scenario.
-//! - `live` is a run that stops and goes on, and tells its history.
+//! - `live` advances a run step by step and records its history.
 //! - `sweep` runs many seeds and grid points. `summary` contains the figures of several runs, and `targets` compares
 //!   them with the targets of a scenario.
 //! - `shrink` reduces failing scenarios, and `swarm` generates random ones, some of them with the subnets of

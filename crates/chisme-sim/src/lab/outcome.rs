@@ -37,7 +37,7 @@ pub struct Outcome {
     pub effect_counts: BTreeMap<String, u64>,
     /// A hash of the run. Equal for equal scenario and seed, on every platform and in every build.
     pub hash: u64,
-    /// The number of simulated events: arrived datagrams, timers and look-ups.
+    /// The number of simulated events: arrived datagrams, timers and lookups.
     pub events: u64,
     /// The virtual duration of the run, in seconds.
     pub virtual_seconds: f64,
@@ -45,7 +45,7 @@ pub struct Outcome {
 
 impl Outcome {
     /// Returns whether the production node or the simulator has failed. Missed expectations of the
-    /// baseline are no failure, because it only serves for comparison.
+    /// baseline are not failures, because it only serves for comparison.
     pub const fn is_failure(&self) -> bool {
         match self.verdict {
             Verdict::Passed => false,
@@ -64,11 +64,11 @@ impl Outcome {
 pub enum Verdict {
     /// All checks passed.
     Passed,
-    /// All rules hold, but a figure exceeds its expectation.
+    /// All invariants hold, but a figure exceeds its expectation.
     Unexpected(String),
     /// After the faults, the views did not become correct in time or did not stay correct.
     NotLive(String),
-    /// A rule was violated that must hold at every moment.
+    /// An invariant was violated.
     Unsafe(String),
     /// The node panicked.
     Crashed(String),

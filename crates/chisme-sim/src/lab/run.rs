@@ -357,7 +357,7 @@ impl<'a> Run<'a> {
     /// Checks that all views become correct after the faults and stay correct.
     fn converge(&mut self) -> Result<(), Verdict> {
         if self.cluster.running().is_empty() {
-            let nobody = "nobody runs after the faults, so that no view can be right or wrong";
+            let nobody = "no node is running after the faults, so there are no views to check";
             return Err(Verdict::Harness(nobody.to_owned()));
         }
         let faults_ended = self.cluster.now();
@@ -478,7 +478,7 @@ impl<'a> Run<'a> {
         }
         if !missing.is_empty() {
             let cause = format!(
-                "it never happened: {} (ask for more of it or for longer, or set all_faults_happen = false)",
+                "it never happened: {} (make it stronger or longer, or set all_faults_happen = false)",
                 missing.join(", ")
             );
             self.found(Verdict::Harness(cause));

@@ -29,13 +29,13 @@ pub struct Summary {
     pub false_downs: u64,
     /// All down events.
     pub downs: u64,
-    /// Who was called down during each fault, by whom, and when, in all runs together.
+    /// Which nodes were declared down during each fault, by which nodes, and when, in all runs together.
     pub downs_by_fault: Vec<FaultDowns>,
     /// How often a member came back up at an observer that had declared the same process down, in total.
     pub revivals: u64,
     /// The number of pairs of an observer and a member with more than one revival, in total.
     pub flaps: u64,
-    /// How often readers got `Missed`, apart from the first second after their own join, in total.
+    /// How often subscribers received `Missed`, excluding the first second after their own join, in total.
     pub missed: u64,
     /// Suspicions of running, reachable members, in total.
     pub false_suspicions: u64,

@@ -23,7 +23,7 @@ const MIN_FAULT_MILLIS: u64 = 200;
 const INHERITED_KEYS: [&str; 7] =
     ["why", "expected", "source", "liveness", "known_misses", "config", "detector"];
 
-/// The time limit after the faults: twice the longest interval between seed look-ups, through which
+/// The time limit after the faults: twice the longest interval between seed lookups, through which
 /// separated parts find each other.
 const LIVENESS: &str = "180s";
 
@@ -126,7 +126,7 @@ const PROCESSES: [(&str, bool); 13] = [
     ("clock = { nodes = 'NODES', drift_ppm = <-500..500i32>, step_seconds = <-5..5i32> }", true),
 ];
 
-/// Faults that some scenarios have instead of their last one. They have random numbers of their own, so that all other
+/// Faults that some scenarios have instead of their last one. They use a separate random number stream, so that all other
 /// scenarios stay the same when one is added here. `PAIR` stands for two nodes that no process fault affects.
 const OTHERS: [&str; 4] = [
     "record = { nodes = '<all|half|random(2)>', bytes = <1..8000>, every = '<0..2000ms>' }",
@@ -208,8 +208,8 @@ impl<'a> Draw<'a> {
         // Some random faults have no effect, such as a short DNS fault or a buffer that never
         // overflows.
         format!(
-            "why = 'Whatever comes, in any combination.'\n\
-             expected = 'No rule is broken, and one view after it.'\n\
+            "why = 'A random combination of faults.'\n\
+             expected = 'No invariant is violated, and the views converge.'\n\
              source = 'chance'\nseeds = '{seed}'\nliveness = '{LIVENESS}'\n{quiet}\n{expect}\n\
              {known_misses}\n\
              all_faults_happen = false\n[nodes]\ncount = {count}\n{nodes}\n{virtual_seed}\n\

@@ -1,6 +1,6 @@
-//! Draws the subnets of random scenarios.
+//! Generates the subnets of random scenarios.
 //!
-//! They have random numbers of their own, so that scenarios without subnets do not depend on them.
+//! Subnets use a separate random number stream, so that scenarios without subnets do not depend on them.
 
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};

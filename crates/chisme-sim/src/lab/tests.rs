@@ -125,7 +125,7 @@ fn false_up_and_left_are_unsafe() {
         let view = n2_as(cluster, MemberState::Left);
         n1_says(cluster, [Event::Left(view)]);
     };
-    demand(&run(CALM, &leave), Verdict::Unsafe, "n2 is said to have left");
+    demand(&run(CALM, &leave), Verdict::Unsafe, "n2 is reported as left");
 }
 
 #[test]
@@ -177,7 +177,7 @@ fn dropped_output_is_unsafe() {
 fn queue_above_limit_is_unsafe() {
     let over =
         |cluster: &mut Simulation| faulty(&mut cluster.world, 3).overfills = Some("conflicts");
-    let says = "n3: 65 conflicts, where 64 are the most";
+    let says = "n3: 65 conflicts, but the limit is 64";
     let soon = |cluster: &mut Simulation| {
         over(cluster);
         cluster.run_for(secs(60));
@@ -237,13 +237,13 @@ fn false_downs_of_undisturbed_nodes_fail() {
         cluster.heal();
     };
     let outcome = run(CALM, &inject);
-    demand(&outcome, Verdict::NotLive, "Down at");
-    demand(&outcome, Verdict::NotLive, "can be reached; reason: no response for ");
+    demand(&outcome, Verdict::NotLive, " down at ");
+    demand(&outcome, Verdict::NotLive, "running and reachable; reason: no response for ");
     assert_eq!(outcome.figures.false_downs, 10, "each side declares the other down");
     assert!(outcome.figures.false_suspicions > 0);
     // If the scenario sets a limit, only this decides.
     let few = format!("{CALM}\n[expect]\nfalse_downs = 9");
-    demand(&run(&few, &inject), Verdict::Unexpected, "false_downs is 10, not at most 9");
+    demand(&run(&few, &inject), Verdict::Unexpected, "false_downs is 10, expected at most 9");
     let enough = format!("{CALM}\n[expect]\nfalse_downs = 10");
     assert_eq!(run(&enough, &inject).verdict, Verdict::Passed);
 }
@@ -265,7 +265,7 @@ fn unknown_record_is_not_live() {
     };
     let text = format!("{CALM}\n[config]\nrecord_bytes = 900");
     assert_eq!(run(&text, &|_| ()).verdict, Verdict::Passed);
-    demand(&run(&text, &conceal), Verdict::NotLive, "n0 does not know what n3 says of itself");
+    demand(&run(&text, &conceal), Verdict::NotLive, "n0 does not have the current record of n3");
 }
 
 #[test]

@@ -1,8 +1,8 @@
-//! Checks the promise of messages, in the words of the guide:
+//! Checks the message delivery guarantee:
 //!
 //! > If `publish` succeeds, every reader gets the message, or gets `Missed` after the message was published.
 //!
-//! Each process is a reader. It also checks the order of each sender, and that a message which "was not sent" reaches nobody.
+//! Each process is a reader. The observer also checks per-sender ordering, and that a message which "was not sent" reaches nobody.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;

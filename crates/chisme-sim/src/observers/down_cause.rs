@@ -1,4 +1,4 @@
-//! The cause of a Down, in the words of the simulator.
+//! Describes the cause of a Down event, using the simulator's node labels.
 
 use chisme_proto::DownCause;
 

@@ -1,4 +1,4 @@
-//! Answers "who is called down, by whom, and when?" for each fault.
+//! Attributes Down events to faults: which group was declared down, by which group, and when.
 
 use std::collections::BTreeMap;
 

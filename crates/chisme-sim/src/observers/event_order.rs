@@ -1,8 +1,8 @@
 //! Checks the event stream of each node against the rules that users rely on.
 //!
 //! A view that is built only from events must always be equal to the node's own view. For each
-//! member, `Up` alternates with `Down` or `Left`. `Left` may also follow `Down`, when somebody knows that the member will not
-//! return.
+//! member, `Up` alternates with `Down` or `Left`. `Left` may also follow `Down`, when the failed member is removed
+//! for good.
 
 use std::collections::BTreeSet;
 

@@ -21,7 +21,7 @@ pub struct Figures {
     pub first_detections: Vec<f64>,
     /// For each crashed or partitioned process: until the last observer declared it down.
     pub last_detections: Vec<f64>,
-    /// Who was called down during each fault, by whom, and when.
+    /// Which nodes were declared down during each fault, by which nodes, and when.
     pub downs_by_fault: Vec<FaultDowns>,
     /// Down events about running, reachable members. Those that a fault of the last 20 s explains are left out.
     pub false_downs: u64,
@@ -31,7 +31,7 @@ pub struct Figures {
     pub revivals: u64,
     /// The number of pairs of an observer and a member with more than one revival.
     pub flaps: u64,
-    /// How often readers got `Missed`, apart from the first second after their own join.
+    /// How often subscribers received `Missed`, excluding the first second after their own join.
     pub missed: u64,
     /// Suspicions of running, reachable members.
     pub false_suspicions: u64,
@@ -77,9 +77,9 @@ impl Detection {
 pub struct FaultDowns {
     /// The fault, in the words of the scenario.
     pub fault: String,
-    /// The group or zone whose nodes were called down.
+    /// The group or zone whose nodes were declared down.
     pub down: String,
-    /// The group or zone whose nodes called them down.
+    /// The group or zone whose nodes declared them down.
     pub by: String,
     /// The reason, as in the agent's log: `no_response`, `process_exited`, `frozen` or `restarted`.
     pub reason: String,

@@ -1,6 +1,6 @@
-//! Checks the rules that hold at every moment of a run, and counts events.
+//! Checks the invariants of a run, and counts events.
 //!
-//! `stream` checks the events of single nodes, and `usage` their limits. `views` checks what must hold after the
+//! `event_order` checks the events of single nodes, and `resource_limits` their limits. `views` checks what must hold after the
 //! faults.
 
 use std::collections::BTreeMap;
@@ -197,7 +197,7 @@ impl Rules {
             && now.saturating_since(unseen_since) > GRACE
         {
             return Err(format!(
-                "{} is up again, although its process has ended and everybody knew that for {:?}",
+                "{} is up again, although its process has exited and all nodes had known that for {:?}",
                 label(&member.name),
                 now - unseen_since
             ));
@@ -247,7 +247,7 @@ impl Rules {
         self.false_down.get_or_insert_with(|| {
             let subject = label(&member.name);
             let what = format!(
-                "n{observer} calls {subject} Down at {:.3} s, which lives and can be reached",
+                "n{observer} declared {subject} down at {:.3} s, although it is running and reachable",
                 seconds(now)
             );
             match &member.down_cause {
@@ -295,7 +295,7 @@ impl Rules {
         if process.leaving || has_stopped || member.is_forgotten {
             return Ok(());
         }
-        Err(format!("{} is said to have left, but it never did", label(&member.name)))
+        Err(format!("{} is reported as left, but it never did", label(&member.name)))
     }
 
     /// Returns whether a disturbance explains that an observer declares a running process suspect
@@ -475,7 +475,10 @@ mod tests {
         emit(&mut watch, 0, Event::Down, 1, 6).expect("legal");
         assert_eq!((watch.rules.figures.false_suspicions, watch.rules.figures.false_downs), (1, 1));
         let told = watch.rules.false_down.as_deref();
-        assert_eq!(told, Some("n0 calls n1 Down at 6.000 s, which lives and can be reached"));
+        assert_eq!(
+            told,
+            Some("n0 declared n1 down at 6.000 s, although it is running and reachable")
+        );
         watch.disturbances.begin(Disturbance::Impaired(vec![2]), at(10));
         emit(&mut watch, 0, Event::Suspect, 2, 11).expect("legal");
         emit(&mut watch, 0, Event::Down, 2, 12).expect("legal");

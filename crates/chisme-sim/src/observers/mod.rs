@@ -1,4 +1,4 @@
-//! Observers of a world: they check its rules, measure it and record its history.
+//! Observers of a world: they check its invariants, measure it and record its history.
 //!
 //! Each one is an [`Observer`](crate::world::Observer). `event_order` checks the events of every node, `deliveries` the
 //! messages, and `resource_limits` its limits. `invariants` checks the events of all nodes together, and fills the `figures`. `downs` attributes Downs to faults, `traffic` counts datagrams, and

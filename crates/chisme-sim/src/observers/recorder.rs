@@ -24,7 +24,7 @@ pub struct Change {
     pub down_cause: Option<Box<DownCause>>,
 }
 
-/// The status of a member in a view. The page of the playground knows the states by their order.
+/// The status of a member in a view. The playground page depends on the order of the variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Seen {
     /// Unknown to the observer, or the observer has just started.
@@ -65,7 +65,7 @@ pub struct Flight {
     pub kind: &'static str,
 }
 
-/// A node has received a message, or knows that messages may be missing.
+/// A node has received a message, or a `Missed` notification.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Receipt {
     /// The time in seconds.

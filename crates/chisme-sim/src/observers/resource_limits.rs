@@ -75,7 +75,7 @@ impl Sizes {
             ("errors of foca", status.counters.swim_errors, 0),
         ] {
             if is > most {
-                return Err(format!("{is} {what}, where {most} are the most"));
+                return Err(format!("{is} {what}, but the limit is {most}"));
             }
         }
         Ok(())

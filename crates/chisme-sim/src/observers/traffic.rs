@@ -1,4 +1,4 @@
-//! Counts what all nodes send.
+//! Counts the datagrams and bytes that nodes send.
 
 use std::collections::BTreeMap;
 

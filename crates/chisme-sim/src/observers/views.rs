@@ -138,7 +138,7 @@ fn unknown_record(world: &World, laggard: &Cell<usize>) -> Option<String> {
             if view.is_some_and(|view| view.record != local.record) {
                 laggard.set(machine);
                 return Some(format!(
-                    "{} does not know what {} says of itself",
+                    "{} does not have the current record of {}",
                     observer.label, subject.label
                 ));
             }

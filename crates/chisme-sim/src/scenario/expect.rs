@@ -38,7 +38,7 @@ pub struct Expect {
     pub revivals: Option<u64>,
     /// The number of pairs of an observer and a member with more than one revival.
     pub flaps: Option<u64>,
-    /// How often readers got `Missed`, apart from the first second after their own join.
+    /// How often subscribers received `Missed`, excluding the first second after their own join.
     pub missed: Option<u64>,
     /// The number of suspicions of running, reachable members.
     pub false_suspicions: Option<u64>,
@@ -81,7 +81,7 @@ pub struct Target {
     pub at: BTreeMap<String, toml::Value>,
     /// The upper limits.
     pub expect: Expect,
-    /// The keys of `expect` that are missed today. They are reported, but are no failure.
+    /// The keys of `expect` that are known to be missed. They are reported but do not fail the run.
     #[serde(default)]
     pub known_misses: Vec<String>,
 }

@@ -1,4 +1,4 @@
-//! The faults of a scenario, and how they are described in a few words.
+//! The faults of a scenario, and their short descriptions.
 
 use std::fmt;
 use std::time::Duration;
@@ -41,8 +41,8 @@ pub(super) struct Repetition {
 /// The kinds of faults.
 ///
 /// To add one, add a variant, its words in `parts`, its ranges in `validate.rs`, its effect in `faults/ongoing/mod.rs` (or in
-/// `faults/mod.rs`, if it affects one node after another), and a section in SCENARIOS.md. Tests ask for the rest. What only changes
-/// links is a setting of `Link`.
+/// `faults/mod.rs`, if it affects one node after another), and a section in the book's `reference/scenario-files.md`.
+/// Failing tests point out the remaining steps. A fault that only changes links is a setting of `Link`.
 #[expect(missing_docs, reason = "the variant explains its fields")]
 #[expect(clippy::large_enum_variant, reason = "a scenario has a handful of them")]
 #[derive(Clone, Debug, Deserialize)]
@@ -57,9 +57,9 @@ pub enum Fault {
         #[serde(rename = "is")]
         link: Link,
     },
-    /// Cuts the network into parts.
+    /// Partitions the network.
     Cut(Cut),
-    /// Cuts nodes off and reconnects them in turn, each for `period`. With `ingress` only incoming
+    /// Alternately isolates and reconnects nodes, each for `period`. With `ingress` only incoming
     /// datagrams are lost.
     FlipFlop {
         nodes: Group,
@@ -74,7 +74,7 @@ pub enum Fault {
         #[serde(deserialize_with = "span")]
         step: Duration,
     },
-    /// Ends processes together with their hosts, as a power failure does. With a duration, they are started again after it.
+    /// Crashes processes together with their hosts, as a power failure does. With a duration, they are started again after it.
     Crash(Group),
     /// Kills processes (SIGKILL). Their hosts stay up, and close their connections. With a duration, they are started again
     /// after it.
@@ -89,26 +89,26 @@ pub enum Fault {
         swap_addresses: bool,
         clock: Option<i64>,
     },
-    /// Asks nodes to leave, one after another if `every` is not zero.
+    /// Makes nodes leave gracefully, one after another if `every` is not zero.
     Leave {
         nodes: Group,
         #[serde(default, deserialize_with = "span")]
         every: Duration,
     },
-    /// Lets nodes leave and start again, one after another.
+    /// Makes nodes leave and restart, one after another.
     RollingRestart {
         nodes: Group,
         #[serde(default, deserialize_with = "span")]
         every: Duration,
     },
-    /// Lets nodes publish other tags, with this many bytes of text, one after another if `every` is not zero.
+    /// Makes nodes publish new tags, with this many bytes of text, one after another if `every` is not zero.
     Record {
         nodes: Group,
         bytes: usize,
         #[serde(default, deserialize_with = "span")]
         every: Duration,
     },
-    /// Lets nodes send a message to all members, one after another if `every` is not zero.
+    /// Makes nodes broadcast a message, one after another if `every` is not zero.
     Message {
         nodes: Group,
         #[serde(default, deserialize_with = "span")]
@@ -116,7 +116,7 @@ pub enum Fault {
     },
     /// Freezes whole processes. They continue when the fault ends.
     Freeze(Group),
-    /// Pauses whole machines: their processes are frozen, and their kernels answer nothing.
+    /// Pauses whole machines: their processes are frozen, and their kernels do not respond.
     Pause(Group),
     /// Stops reading from the sockets while timers still run.
     Stall(Group),
@@ -133,7 +133,7 @@ pub enum Fault {
     /// Starts a second node with the name of each node.
     DuplicateName(Group),
     /// Makes both clocks drift, and moves the wall clock by some seconds. Running nodes notice a step at their next DNS
-    /// look-up.
+    /// lookup.
     Clock {
         nodes: Group,
         #[serde(default)]
@@ -154,7 +154,7 @@ pub enum Fault {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(try_from = "CutTable")]
 pub enum Cut {
-    /// Cuts a group off from all others in both directions.
+    /// Partitions a group from all others in both directions.
     Off(Group),
     /// Drops datagrams from one group to another. The opposite direction stays open.
     OneWay { from: Group, to: Group },
@@ -189,7 +189,7 @@ impl TryFrom<CutTable> for Cut {
     fn try_from(table: CutTable) -> Result<Self, &'static str> {
         let CutTable { off, from, to, both_ways, islands, bridge, majorities } = table;
         if both_ways && from.is_none() {
-            return Err("both_ways goes with { from, to }; the other cuts have no direction");
+            return Err("both_ways requires { from, to }; the other cuts have no direction");
         }
         match (off, from, to, islands, bridge, majorities) {
             (Some(group), None, None, None, None, false) => Ok(Self::Off(group)),
@@ -297,7 +297,7 @@ impl<'de> Visitor<'de> for Table {
                 }
             }
         }
-        let problem = "says when, but not what: give it a fault, such as crash = \"node[1]\"";
+        let problem = "the fault has no kind: add one, such as crash = \"node[1]\"";
         let fault = fault.ok_or_else(|| M::Error::custom(problem))?;
         Ok(TimedFault { at, lasts, fault, again })
     }
@@ -345,9 +345,9 @@ impl Fault {
             Self::Cut(Cut::Bridge(nodes)) => ("cut", "only a bridge:", vec![nodes]),
             Self::Cut(Cut::Majorities) => ("cut", "a ring of majorities", Vec::new()),
             Self::FlipFlop { nodes, ingress: true, .. } => {
-                ("flip_flop", "ingress comes and goes:", vec![nodes])
+                ("flip_flop", "ingress flapping:", vec![nodes])
             }
-            Self::FlipFlop { nodes, .. } => ("flip_flop", "comes and goes:", vec![nodes]),
+            Self::FlipFlop { nodes, .. } => ("flip_flop", "flapping:", vec![nodes]),
             Self::Swizzle { nodes, .. } => ("swizzle", "swizzled:", vec![nodes]),
             Self::Crash(nodes) => ("crash", "crash", vec![nodes]),
             Self::Kill(nodes) => ("kill", "kill", vec![nodes]),
@@ -359,7 +359,7 @@ impl Fault {
             Self::RollingRestart { nodes, .. } => {
                 ("rolling_restart", "rolling restart", vec![nodes])
             }
-            Self::Record { nodes, .. } => ("record", "other tags:", vec![nodes]),
+            Self::Record { nodes, .. } => ("record", "new tags:", vec![nodes]),
             Self::Message { nodes, .. } => ("message", "messages:", vec![nodes]),
             Self::Freeze(nodes) => ("freeze", "frozen:", vec![nodes]),
             Self::Pause(nodes) => ("pause", "paused:", vec![nodes]),
@@ -367,7 +367,7 @@ impl Fault {
             Self::Slow { nodes, .. } => ("slow", "slow:", vec![nodes]),
             Self::SmallBuffer { nodes, .. } => ("small_buffer", "small buffers:", vec![nodes]),
             Self::ReuseAddress(nodes) => ("reuse_address", "addresses reused:", vec![nodes]),
-            Self::DuplicateName(nodes) => ("duplicate_name", "names twice:", vec![nodes]),
+            Self::DuplicateName(nodes) => ("duplicate_name", "duplicate names:", vec![nodes]),
             Self::Clock { nodes, .. } => ("clock", "wrong clocks:", vec![nodes]),
             Self::Dns { nodes, .. } => ("dns", "DNS", vec![nodes]),
             Self::Attack(Attack { nodes, .. }) => ("attack", "attack", vec![nodes]),

@@ -37,7 +37,7 @@ enum Part {
 /// The error for a text that does not describe a group.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{0:?} names no nodes: allowed are all, half, third, first(N), random(N), node[I], node[I..J], node[I..], zone:NAME, rest, and several of them with + between"
+    "{0:?} is not a group: expected all, half, third, first(N), random(N), node[I], node[I..J], node[I..], zone:NAME, rest, or several of these joined with +"
 )]
 pub struct GroupError(String);
 
@@ -100,10 +100,10 @@ impl Part {
         let last = count.saturating_sub(1);
         match self {
             Self::First(n) | Self::Random(n) if !(1..=count).contains(n) => {
-                Err(format!("asks for {n} of {count} nodes; from 1 to {count} are possible"))
+                Err(format!("selects {n} of {count} nodes; from 1 to {count} are allowed"))
             }
             Self::Range(from, to) if from >= to => {
-                Err(format!("has nobody from {from} up to {to}: the second number is not included"))
+                Err(format!("has an empty range {from}..{to}: the end is not included"))
             }
             Self::Range(_, to) if *to > count => {
                 Err(format!("names node {}; there are nodes 0 to {last}", to - 1))

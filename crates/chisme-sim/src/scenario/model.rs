@@ -36,7 +36,7 @@ pub struct Scenario {
     /// Settings of the nodes that differ from the production defaults.
     #[serde(default)]
     pub config: Tuning,
-    /// Settings of single nodes. Of several for the same node, the last ones count.
+    /// Per-node settings. If several apply to the same node, the last one wins.
     #[serde(default, rename = "override")]
     pub overrides: Vec<Override>,
     /// The settings of all links while no fault changes them.
@@ -167,7 +167,7 @@ pub struct Nodes {
     /// moment. With zero they count from the last start.
     #[serde(deserialize_with = "span")]
     pub formed_within: Duration,
-    /// How long the cluster lives after that, before the times of faults count.
+    /// How long the formed cluster runs before the fault schedule starts.
     #[serde(deserialize_with = "span")]
     pub age: Duration,
 }
@@ -193,7 +193,7 @@ impl Default for Nodes {
 pub struct Override {
     /// The nodes.
     pub nodes: Group,
-    /// Their settings. Unset ones are those of all nodes.
+    /// Their settings. Unset values fall back to the scenario's `config`.
     pub config: Tuning,
 }
 

@@ -117,7 +117,7 @@ impl Scenario {
         for (path, value) in settings {
             check_fault_number(path, &table)?;
             replace(&mut table, path, Some(value.clone()))
-                .ok_or_else(|| meaning(path, "leads to no setting of this scenario"))?;
+                .ok_or_else(|| meaning(path, "is not a setting of this scenario"))?;
             if let Some(Value::Table(grid)) = table.get_mut("grid") {
                 grid.remove(path);
             }
@@ -137,7 +137,7 @@ impl Scenario {
         validate::swarm(&self)?;
         if !self.table.contains_key("nodes") {
             let Some(ranges) = &self.swarm else {
-                return Err(meaning("nodes", "is missing: [nodes] says how many"));
+                return Err(meaning("nodes", "is missing: add [nodes] with a count"));
             };
             self.nodes.count = *ranges.nodes.end();
         }
@@ -190,10 +190,10 @@ impl TimedFault {
             };
         };
         let Some(lasts) = self.lasts else {
-            return Err(meaning("again", "begins again but never ends: give it a `for`"));
+            return Err(meaning("again", "repeats a fault that does not end: give it a `for`"));
         };
         if again.times > MAX_REPETITIONS {
-            let problem = format!("is {}; at most {MAX_REPETITIONS} are possible", again.times);
+            let problem = format!("is {}; at most {MAX_REPETITIONS} are allowed", again.times);
             return Err(meaning("again.times", problem));
         }
         let first = Self { again: None, ..self };
@@ -212,7 +212,8 @@ impl TryFrom<&str> for TimedFault {
     fn try_from(text: &str) -> Result<Self, ScenarioError> {
         let timed: Self = toml::from_str(text).map_err(syntax)?;
         if timed.again.is_some() {
-            let problem = "is for files: begin the fault again, or end it and begin another";
+            let problem =
+                "is only supported in files: begin the fault again, or end it and begin another";
             return Err(meaning("again", problem).in_file(text));
         }
         validate::alone(&timed).map_err(|error| error.in_file(text))?;

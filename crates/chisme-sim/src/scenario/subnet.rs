@@ -18,10 +18,10 @@ pub struct Subnet {
     /// Whether its addresses are IPv6.
     #[serde(default)]
     pub ipv6: bool,
-    /// Whether each node has such a subnet of its own, with the same address in it.
+    /// Whether each node has its own copy of the subnet, with the same address in it.
     #[serde(default)]
     pub private: bool,
-    /// Whether the default route of its nodes leads there.
+    /// Whether its nodes' default route goes through this subnet.
     #[serde(default)]
     pub default_route: bool,
     /// The nodes with a firewall that drops the datagrams to the port of the node.

@@ -1,4 +1,4 @@
-//! Checks that the subnets of a scenario fit each other, and the faults of subnets.
+//! Validates a scenario's subnets and subnet faults.
 
 use super::key_path::{ScenarioError, meaning};
 use super::model::Scenario;
@@ -23,7 +23,7 @@ impl Scenario {
     pub(super) fn check_subnets(&self) -> Result<(), ScenarioError> {
         if self.subnets.len() > MAX_SUBNETS {
             let problem =
-                format!("{} subnets; at most {MAX_SUBNETS} are possible", self.subnets.len());
+                format!("{} subnets; at most {MAX_SUBNETS} are allowed", self.subnets.len());
             return Err(meaning("subnet", problem));
         }
         for (n, subnet) in self.subnets.iter().enumerate() {
@@ -43,12 +43,15 @@ impl Scenario {
             let is_valid = group.check(self.nodes.count, &self.nodes.zones);
             is_valid.map_err(|problem| meaning(key, problem))?;
             if group.is_drawn() {
-                let problem = format!("\"{group}\" is drawn anew each time: name the nodes");
+                let problem = format!("\"{group}\" is random: list the nodes explicitly");
                 return Err(meaning(key, problem));
             }
         }
         if subnet.private && subnet.firewall.is_some() {
-            return Err(meaning("firewall", "does nothing: no datagram comes to a private subnet"));
+            return Err(meaning(
+                "firewall",
+                "has no effect: a private subnet receives no datagrams",
+            ));
         }
         match &subnet.nat {
             Some(nat) => self.check_nat(subnet, nat).map_err(|error| error.within("nat")),
@@ -68,14 +71,11 @@ impl Scenario {
             return Err(meaning("outside", problem));
         }
         if outside.ipv6 != inside.ipv6 {
-            let problem = format!("names {:?}, which has the other family", nat.outside);
+            let problem = format!("names {:?}, which has a different address family", nat.outside);
             return Err(meaning("outside", problem));
         }
         if nat.forget_after.is_zero() {
-            return Err(meaning(
-                "forget_after",
-                "is 0s, so that no answer arrives: make it longer",
-            ));
+            return Err(meaning("forget_after", "is 0s, so no reply can arrive: increase it"));
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! Checks scenarios: numbers must be in range and groups must not be empty.
+//! Validates scenarios: numbers must be in range and groups must not be empty.
 //!
 //! The keys in errors are relative to the table that is checked.
 
@@ -60,16 +60,12 @@ fn within<T: PartialOrd + Display>(key: &str, number: T, range: RangeInclusive<T
     if range.contains(&number) {
         return Ok(());
     }
-    wrong(key, format!("is {number}; it goes from {} to {}", range.start(), range.end()))
+    wrong(key, format!("is {number}; expected a value from {} to {}", range.start(), range.end()))
 }
 
 /// Checks that a time without which nothing would happen is not zero.
 fn not_zero(key: &str, time: Duration) -> Checked {
-    if time.is_zero() {
-        wrong(key, "is 0s, so that nothing happens: make it longer")
-    } else {
-        Ok(())
-    }
+    if time.is_zero() { wrong(key, "is 0s, which has no effect: increase it") } else { Ok(()) }
 }
 
 /// Checks the ranges of random scenarios, and that the file leaves the generated settings out.
@@ -84,7 +80,7 @@ pub(super) fn swarm(scenario: &Scenario) -> Checked {
     match DRAWN.iter().find(|key| scenario.table.contains_key(**key)) {
         None => Ok(()),
         Some(key) => {
-            wrong(key, "does not go with [swarm], which draws the cluster: take out one of them")
+            wrong(key, "conflicts with [swarm], which generates the cluster: remove one of them")
         }
     }
 }
@@ -96,7 +92,7 @@ pub(super) fn nodes(scenario: &Scenario) -> Checked {
     if nodes.age > MAX_AGE {
         let age = humantime::format_duration(nodes.age);
         let longest = humantime::format_duration(MAX_AGE);
-        return wrong("nodes.age", format!("is {age}; at most {longest} are possible"));
+        return wrong("nodes.age", format!("is {age}; at most {longest} are allowed"));
     }
     if !nodes.acquainted {
         return Ok(());
@@ -113,7 +109,7 @@ pub(super) fn nodes(scenario: &Scenario) -> Checked {
         if entry(&scenario.table, &key).is_some() {
             return wrong(
                 &key,
-                "has no meaning: nodes that are acquainted know each other from the start; take out this or nodes.acquainted",
+                "has no effect, because acquainted nodes know each other from the start: remove this key or nodes.acquainted",
             );
         }
     }
@@ -127,20 +123,20 @@ pub(super) fn grid(grid: &BTreeMap<String, Vec<toml::Value>>) -> Checked {
         if values.is_empty() {
             return wrong(
                 &format!("grid.{key}"),
-                "is an empty list, so that nothing would run: give it values or take it out",
+                "is an empty list, so nothing would run: add values or remove it",
             );
         }
         if NOT_IN_GRID.contains(&key.split('.').next().unwrap_or_default()) {
             return wrong(
                 &format!("grid.{key}"),
-                "does nothing in a grid: take it out (seeds come with --seeds or `seeds`)",
+                "has no effect in a grid: remove it (set seeds with --seeds or `seeds`)",
             );
         }
         points = points.saturating_mul(values.len());
     }
     if points > MAX_POINTS {
         let problem =
-            format!("has {points} points; at most {MAX_POINTS} are possible: shorten a list");
+            format!("has {points} points; at most {MAX_POINTS} are allowed: shorten a list");
         return wrong("grid", problem);
     }
     Ok(())
@@ -219,7 +215,7 @@ fn known_misses(names: &[String], possible: &[String]) -> Checked {
         None => Ok(()),
         Some(unknown) => wrong(
             "known_misses",
-            format!("{unknown:?} is not expected here; what is: {}", possible.join(", ")),
+            format!("{unknown:?} is not a limit here: expected one of {}", possible.join(", ")),
         ),
     }
 }
@@ -257,7 +253,7 @@ pub(super) fn targets(scenario: &Scenario) -> Checked {
         }
         for (key, value) in &target.at {
             if !scenario.grid.get(key).is_some_and(|values| values.contains(value)) {
-                return wrong(&place, format!("{key} = {value} stands nowhere in [grid]"));
+                return wrong(&place, format!("{key} = {value} does not appear in [grid]"));
             }
         }
     }
@@ -288,7 +284,7 @@ pub(crate) fn fault(
         let lasts = humantime::format_duration(lasts);
         let turns = humantime::format_duration(turns);
         let problem = format!(
-            "takes {turns} until the last has had its turn, and would be cut short after {lasts}: make its `for` as long, or leave it out"
+            "takes {turns} until the last node is done, but would end after {lasts}: increase `for`, or omit it"
         );
         return wrong("for", problem);
     }
@@ -296,7 +292,7 @@ pub(crate) fn fault(
     if end > MAX_DURATION {
         let end = humantime::format_duration(Duration::from_secs(end.as_secs()));
         let longest = humantime::format_duration(MAX_DURATION);
-        let problem = format!("ends after {end}; the faults of a scenario end within {longest}");
+        let problem = format!("ends after {end}; faults must end within {longest}");
         return wrong(timed.fault.key(), problem);
     }
     Ok(())
@@ -333,7 +329,7 @@ fn groups_of(fault: &Fault, count: usize, zones: &[String], happens: bool) -> Re
             let is_random = from.is_drawn() || to.is_drawn();
             if members[0].len() == 1 && members[0] == members[1] && !is_random {
                 return Err(format!(
-                    "does nothing: \"{from}\" and \"{to}\" are one and the same node; name two"
+                    "does nothing: \"{from}\" and \"{to}\" are the same node; name two"
                 ));
             }
             Ok(())
@@ -342,17 +338,17 @@ fn groups_of(fault: &Fault, count: usize, zones: &[String], happens: bool) -> Re
             Fault::Cut(Cut::Off(_) | Cut::Islands(_) | Cut::Bridge(_)) | Fault::FlipFlop { .. },
             [.., last],
         ) if members.last().is_some_and(|members| members.len() == count) => {
-            Err(format!("cuts nothing: \"{last}\" is everybody"))
+            Err(format!("has no effect: \"{last}\" includes every node"))
         }
         (Fault::Cut(Cut::Islands(_)), _) => disjoint(&groups, &members),
         (Fault::Cut(Cut::Bridge(_)), [bridge]) if members[0].len() + 1 == count => Err(format!(
-            "cuts nothing: only one node is outside of \"{bridge}\", and two halves need two"
+            "has no effect: only one node is outside of \"{bridge}\", and two halves need two"
         )),
         (Fault::Cut(Cut::Majorities), _) if count < 4 => {
-            Err(format!("cuts nothing among {count} nodes: each reaches a majority, all"))
+            Err(format!("has no effect with {count} nodes: each would reach all others"))
         }
         (Fault::Dns { answer: Answer::Disjoint, .. }, _) if zones.is_empty() => {
-            Err("answers by zones, and there are none: set nodes.zones".to_owned())
+            Err("requires zones: set nodes.zones".to_owned())
         }
         (Fault::Clock { drift_ppm: 0, step_seconds: 0, .. }, _) if happens => {
             Err("changes nothing: give it a drift_ppm or step_seconds other than 0".to_owned())
@@ -368,7 +364,7 @@ fn disjoint(islands: &[&Group], members: &[Vec<usize>]) -> Result<(), String> {
             let has_rest = one.is_rest() || other.is_rest();
             if !has_rest && (one.is_drawn() || other.is_drawn()) {
                 return Err(format!(
-                    "islands \"{other}\" and \"{one}\" may overlap: a random island goes only with \"rest\""
+                    "islands \"{other}\" and \"{one}\" may overlap: a random island can only be combined with \"rest\""
                 ));
             }
             if let Some(node) = members[place].iter().find(|node| members[earlier].contains(node)) {
@@ -411,11 +407,11 @@ fn numbers(fault: &Fault) -> Checked {
         Fault::Link { link, .. } => {
             self::link(link).map_err(|error| error.within("link.is"))?;
             if link.port_unreachable {
-                let problem = "is of the whole network: put it into [network]";
+                let problem = "applies to the whole network: move it to [network]";
                 return wrong("link.is.port_unreachable", problem);
             }
             if *link == Link::default() {
-                let problem = "is empty and changes nothing: say what the links are like";
+                let problem = "is empty and changes nothing: add a link setting";
                 return wrong("link.is", problem);
             }
             Ok(())
@@ -425,7 +421,7 @@ fn numbers(fault: &Fault) -> Checked {
             within("clock.step_seconds", *step_seconds, STEP)
         }
         Fault::Restart { new_address: true, swap_addresses: true, .. } => {
-            wrong("restart.swap_addresses", "does not go with new_address: take out one of them")
+            wrong("restart.swap_addresses", "conflicts with new_address: remove one of them")
         }
         Fault::Restart { clock: Some(seconds), .. } => within("restart.clock", *seconds, STEP),
         Fault::Record { bytes, .. } => within("record.bytes", *bytes, 1..=MAX_RECORD_BYTES),
@@ -436,7 +432,7 @@ fn numbers(fault: &Fault) -> Checked {
             wrong("cut.islands", "is empty: name the groups that reach only themselves")
         }
         Fault::Dns { answer, addresses: Some(_), .. } if *answer != Answer::Partial => {
-            wrong("dns.addresses", "goes with answer = \"partial\"")
+            wrong("dns.addresses", "requires answer = \"partial\"")
         }
         Fault::Attack(Attack { rate, .. }) => within("attack.rate", *rate, 1..=MAX_RATE),
         _ => Ok(()),
@@ -449,18 +445,18 @@ pub(super) fn link(link: &Link) -> Checked {
         if let Some((key, part)) = given.fraction
             && !(0.0..=1.0).contains(&part)
         {
-            let problem = format!("is {part}; it is a part of all datagrams, from 0.0 to 1.0");
+            let problem = format!("is {part}; expected a fraction from 0.0 to 1.0");
             return wrong(key, problem);
         }
     }
     if link.bandwidth == Some(0) {
-        return wrong("bandwidth", "is 0: make it larger; `clog = true` lets nothing through");
+        return wrong("bandwidth", "is 0: increase it, or use `clog = true` to block the link");
     }
     if let Some(burst) = link.burst {
         for (key, time) in [("burst.good", burst.good), ("burst.bad", burst.bad)] {
             if time < SHORTEST_BURST {
                 let problem = format!(
-                    "is {time:?}; it is {SHORTEST_BURST:?} or longer; `loss` alone has no bursts"
+                    "is {time:?}; expected {SHORTEST_BURST:?} or longer; for loss without bursts, use `loss`"
                 );
                 return wrong(key, problem);
             }
@@ -468,7 +464,7 @@ pub(super) fn link(link: &Link) -> Checked {
     }
     match link.latency {
         Some(Latency::Uniform { min, max }) if min > max => {
-            let problem = format!("is {min:?}; it is at most latency.max, {max:?}");
+            let problem = format!("is {min:?}; it must not exceed latency.max, {max:?}");
             wrong("latency.min", problem)
         }
         Some(Latency::Bimodal { percent, .. }) => within("latency.percent", percent, 0..=100),
@@ -499,7 +495,7 @@ fn survivors(scenario: &Scenario, faults: &[(usize, TimedFault)]) -> Result<(), 
     match ends_everybody {
         None => Ok(()),
         Some(group) => {
-            Err(format!("\"{group}\" crash for ever and nobody is left: give it a `for`"))
+            Err(format!("\"{group}\" crashes permanently and no node is left: give it a `for`"))
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Reads values of a scenario from text.
+//! Parses scenario values from strings.
 
 use std::ops::RangeInclusive;
 
@@ -18,11 +18,11 @@ pub(super) fn range<'de, D: Deserializer<'de>, T: TryFrom<u64>>(
     let (first, last) = text.split_once("..").unwrap_or((&text, &text));
     let last = last.strip_prefix('=').unwrap_or(last);
     let (Ok(first), Ok(last)) = (first.parse::<u64>(), last.parse::<u64>()) else {
-        return Err(D::Error::custom(format!("{text:?} is no range like \"1..50\"")));
+        return Err(D::Error::custom(format!("{text:?} is not a range such as \"1..50\"")));
     };
     if last.saturating_sub(first) >= MAX_SEEDS {
         return Err(D::Error::custom(format!(
-            "{text:?} are more than {MAX_SEEDS} seeds: take fewer here, others come with --seeds"
+            "{text:?} is more than {MAX_SEEDS} seeds: use fewer, and run the rest with --seeds"
         )));
     }
     match (T::try_from(first), T::try_from(last)) {

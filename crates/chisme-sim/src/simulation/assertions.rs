@@ -23,8 +23,8 @@ impl Simulation {
         }
     }
 
-    /// Runs until a node sees exactly these members as up, including itself. Returns how long it
-    /// took; panics at the limit.
+    /// Runs until a node sees exactly these members as up, including itself. Returns the elapsed
+    /// time. Panics on timeout.
     #[track_caller]
     pub fn expect_view_within(&mut self, limit: Duration, of: &str, is: &[&str]) -> Duration {
         let since = self.now();
@@ -35,7 +35,7 @@ impl Simulation {
         self.now() - since
     }
 
-    /// Panics unless every running node has each confirmed message of more than `limit` ago, or has got `Missed` since that
+    /// Panics unless every running node has received each confirmed message older than `limit`, or has received `Missed` since that
     /// message was published.
     #[track_caller]
     pub fn assert_delivered(&self, limit: Duration) {
@@ -44,7 +44,7 @@ impl Simulation {
         }
     }
 
-    /// Returns how often readers have got `Missed`, apart from the first second after their own join.
+    /// Returns how often subscribers have received `Missed`, excluding the first second after their own join.
     pub fn missed(&self) -> u64 {
         let deliveries: &Deliveries = self.world.observer().expect("it observes each run");
         deliveries.missed
@@ -66,7 +66,7 @@ impl Simulation {
                     let when = *at - Instant::default();
                     let why = reason_of_down(host, name, *at);
                     self.fail(&format!(
-                        "{} called {} Down at {when:?}{why}",
+                        "{} declared {} down at {when:?}{why}",
                         host.label,
                         label(name)
                     ));
@@ -93,10 +93,10 @@ impl Simulation {
         if strange.is_empty() {
             return String::new();
         }
-        format!("; these seeds are no machines: {}", some_of(strange.into_iter()))
+        format!("; these seeds are not machines: {}", some_of(strange.into_iter()))
     }
 
-    /// Runs until all views are complete. Returns how long it took; panics at the limit.
+    /// Runs until all views are complete. Returns the elapsed time. Panics on timeout.
     #[track_caller]
     pub fn expect_complete_within(&mut self, limit: Duration) -> Duration {
         let since = self.now();
@@ -105,8 +105,8 @@ impl Simulation {
         self.now() - since
     }
 
-    /// Runs until the condition holds, checked every 10 ms. Returns how long it took; panics at the
-    /// limit.
+    /// Runs until the condition holds, checked every 10 ms. Returns the elapsed time. Panics on
+    /// timeout.
     #[track_caller]
     pub fn expect_within(
         &mut self,

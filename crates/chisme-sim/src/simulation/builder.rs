@@ -1,4 +1,4 @@
-//! Builds clusters for embedders, and runs a test with many seeds.
+//! Builds simulated clusters, and runs a test with many seeds.
 //!
 //! Uses only the public API of [`Simulation`].
 
@@ -62,13 +62,13 @@ impl<'a> SimulationBuilder<'a> {
         self
     }
 
-    /// Sets the seed of all random numbers: the same seed and the same calls give the same run.
+    /// Sets the random seed: the same seed and the same calls give the same run.
     pub const fn rng_seed(mut self, seed: u64) -> Self {
         self.seed = seed;
         self
     }
 
-    /// Sets the nodes that a seed look-up returns. They may be started later.
+    /// Sets the nodes that a seed lookup returns. They may be started later.
     pub fn seed_nodes(mut self, labels: &[&str]) -> Self {
         self.seeds = labels.iter().map(|&label| label.to_owned()).collect();
         self
@@ -94,8 +94,8 @@ impl<'a> SimulationBuilder<'a> {
         self
     }
 
-    /// Lets each node offer a service from its start, as `chisme::Builder::service` does in production. If only some
-    /// nodes offer it, change `setup.config.record` in [`configure`](Self::configure) instead.
+    /// Registers a service on each node at startup, as `chisme::Builder::service` does in production. If only some
+    /// nodes register it, change `setup.config.record` in [`configure`](Self::configure) instead.
     pub fn service(mut self, service: Service) -> Self {
         self.record = self.record.with_service(service);
         self
@@ -123,13 +123,13 @@ impl<'a> SimulationBuilder<'a> {
         cluster
     }
 
-    /// Starts all nodes and tells each node about all others, without any join traffic.
+    /// Starts all nodes with complete member lists, without any join traffic.
     ///
     /// For clusters that are too large to form in reasonable time. It takes no virtual time. The
     /// nodes add the members as they add any update
     /// ([`Command::Assume`](chisme_proto::Command::Assume)), but they do not disseminate them and
     /// no replay window is open yet. Each node sends its first probe after a random part of its
-    /// period. The records do not contain the corresponding events.
+    /// period. The process logs do not contain the corresponding events.
     pub fn acquainted(&self) -> Simulation {
         let mut cluster = self.build();
         cluster.world.preform();

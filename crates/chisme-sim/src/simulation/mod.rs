@@ -62,7 +62,7 @@ impl Simulation {
         &mut self.world.hosts[index].setup
     }
 
-    /// Sets the machines that a seed look-up returns from now on. They may be stopped or not exist
+    /// Sets the machines that a seed lookup returns from now on. They may be stopped or not exist
     /// yet.
     pub fn set_seed_nodes(&mut self, labels: &[&str]) {
         self.world.seeds = labels.iter().map(|&label| label.to_owned()).collect();
@@ -73,7 +73,7 @@ impl Simulation {
     pub fn start(&mut self, label: &str) {
         let index = self.world.machine(label);
         let hosts = &self.world.hosts;
-        assert!(hosts[index].process.is_none(), "{label} runs already");
+        assert!(hosts[index].process.is_none(), "{label} is already running");
         for &addr in &hosts[index].setup.addresses {
             let holder = self.world.owners.get(&addr).map(|&owner| &hosts[owner]);
             if let Some(holder) = holder.filter(|host| host.process.is_some()) {
@@ -83,16 +83,16 @@ impl Simulation {
         self.world.start(index);
     }
 
-    /// Kills a process, as SIGKILL does. Its host closes its connections, so peers know within milliseconds.
+    /// Kills a process, as SIGKILL does. Its host closes its connections, so peers detect the exit within milliseconds.
     pub fn kill(&mut self, label: &str) {
         let index = self.index(label);
-        assert!(self.world.kill(index), "{label} does not run");
+        assert!(self.world.kill(index), "{label} is not running");
     }
 
-    /// Ends a process together with its host, as a power failure does. Peers need about 4 s to detect that.
+    /// Crashes a process together with its host, as a power failure does. Peers need about 4 s to detect that.
     pub fn crash(&mut self, label: &str) {
         let index = self.index(label);
-        assert!(self.world.crash(index), "{label} does not run");
+        assert!(self.world.crash(index), "{label} is not running");
     }
 
     /// Crashes the process and starts another one with a new session at the same moment.
@@ -109,7 +109,7 @@ impl Simulation {
         self.setup(label).addresses = vec![addr];
     }
 
-    /// Asks a node to leave. Its process ends when the node reports that it has stopped.
+    /// Makes a node leave gracefully. Its process ends when the node reports that it has stopped.
     pub fn leave(&mut self, label: &str) {
         self.command(label, Command::Leave);
     }
@@ -117,25 +117,25 @@ impl Simulation {
     /// Passes a command to a node.
     pub fn command(&mut self, label: &str, command: Command) {
         let index = self.index(label);
-        assert!(self.world.hosts[index].process.is_some(), "{label} does not run");
+        assert!(self.world.hosts[index].process.is_some(), "{label} is not running");
         assert!(!self.world.hosts[index].is_frozen(), "{label} is frozen");
         self.world.command(index, command);
     }
 
-    /// Asks a node to contact machines. The answer is stored in its record.
+    /// Makes a node connect to these machines. The result is stored in the node's [`log`](Self::log).
     pub fn connect(&mut self, label: &str, to: &[&str]) -> RequestId {
         let contacts = to.iter().map(|to| Contact { addr: self.address(to), wanted_name: None });
         self.connect_to(label, contacts.collect())
     }
 
-    /// Asks a node to try contacts. The answer is stored in its record.
+    /// Makes a node connect to these contacts. The result is stored in the node's [`log`](Self::log).
     pub fn connect_to(&mut self, label: &str, contacts: Vec<Contact>) -> RequestId {
         let request = self.request();
         self.command(label, Command::Connect { request, contacts });
         request
     }
 
-    /// Asks a node to measure the round trip to a member. The answer is stored in its record.
+    /// Makes a node measure the round-trip time to a member. The result is stored in the node's [`log`](Self::log).
     pub fn ping(&mut self, label: &str, member: &str) -> RequestId {
         let request = self.request();
         let name: NodeName = self.host(member).setup.name.clone();
@@ -143,20 +143,20 @@ impl Simulation {
         request
     }
 
-    /// Tells a node that a member which is down will not return.
+    /// Makes a node remove a failed member from the cluster for good.
     pub fn forget(&mut self, label: &str, member: &str) {
         let name = self.host(member).setup.name.clone();
         self.command(label, Command::Forget(name));
     }
 
-    /// Changes the tags or services that a node publishes. The answer is stored in its record.
+    /// Changes the tags or services that a node publishes. The result is stored in the node's [`log`](Self::log).
     pub fn edit_record(&mut self, label: &str, edit: RecordEdit) -> RequestId {
         let request = self.request();
         self.command(label, Command::EditRecord { request, edit });
         request
     }
 
-    /// Sends a message from a node to all members. The answer is stored in its record.
+    /// Sends a message from a node to all members. The result is stored in the node's [`log`](Self::log).
     pub fn publish(&mut self, label: &str, topic: &str, data: &str) -> RequestId {
         let request = self.request();
         let topic = topic.to_owned();
@@ -173,10 +173,10 @@ impl Simulation {
     /// Freezes a process as SIGSTOP does. Datagrams wait in its socket and its timers do not fire.
     pub fn freeze(&mut self, label: &str) {
         let index = self.index(label);
-        assert!(self.world.freeze(index), "{label} does not run");
+        assert!(self.world.freeze(index), "{label} is not running");
     }
 
-    /// Continues a frozen process. It first reads waiting datagrams, then its timers fire. Panics
+    /// Resumes a frozen process. It first reads waiting datagrams, then its timers fire. Panics
     /// if the process is not frozen.
     pub fn thaw(&mut self, label: &str) {
         let index = self.index(label);
@@ -187,7 +187,7 @@ impl Simulation {
     /// Stops a process from reading its socket. Its timers still fire.
     pub fn stall(&mut self, label: &str) {
         let index = self.index(label);
-        assert!(self.world.stall(index), "{label} does not run");
+        assert!(self.world.stall(index), "{label} is not running");
     }
 
     /// Lets a stalled process read again, beginning with waiting datagrams. Panics if the process
@@ -200,11 +200,11 @@ impl Simulation {
         self.world.unstall(index);
     }
 
-    /// Cuts these machines off from all others in both directions, in addition to earlier cuts. A
-    /// machine that starts later needs a [`setup`](Self::setup) first; this applies to all cuts.
+    /// Partitions these machines from all others in both directions, in addition to earlier partitions. A
+    /// machine that starts later needs a [`setup`](Self::setup) first; this applies to all partitions.
     ///
     /// # Panics
-    /// If nobody is inside, or nobody outside.
+    /// If either side of the partition is empty.
     pub fn partition(&mut self, inside: &[&str]) {
         self.cut(self.border_of(inside), Link::cut());
     }
@@ -215,12 +215,12 @@ impl Simulation {
     /// If there is no link from one group to the other.
     pub fn partition_oneway(&mut self, from: &[&str], to: &[&str]) {
         let has_link = from.iter().any(|sender| to.iter().any(|receiver| sender != receiver));
-        assert!(has_link, "a cut from {from:?} to {to:?} cuts nothing");
+        assert!(has_link, "a cut from {from:?} to {to:?} has no effect");
         let links = Scope::Between(self.set_of(from), self.set_of(to));
         self.cut(links, Link::cut());
     }
 
-    /// Cuts one machine off from all others.
+    /// Isolates one machine from all others.
     pub fn isolate(&mut self, label: &str) {
         self.partition(&[label]);
     }
@@ -237,9 +237,9 @@ impl Simulation {
     /// Returns the links between these machines and all others.
     fn border_of(&self, inside: &[&str]) -> Scope {
         let border = Scope::Across(self.set_of(inside));
-        assert!(!inside.is_empty(), "a partition of nobody cuts nothing");
+        assert!(!inside.is_empty(), "the partition is empty: name at least one machine");
         let has_outside = self.world.hosts.iter().any(|host| !inside.contains(&&*host.label));
-        assert!(has_outside, "a partition of {inside:?} cuts nothing: that is everybody");
+        assert!(has_outside, "a partition of {inside:?} has no effect: it includes every machine");
         border
     }
 
@@ -248,7 +248,7 @@ impl Simulation {
         NodeSet::of(&numbers)
     }
 
-    /// Removes all cuts, and delivers the datagrams held back. That includes the active faults of
+    /// Heals all partitions, and delivers the datagrams held back. That includes the active faults of
     /// [`begin_fault`](Self::begin_fault) that block links: `cut`, `flip_flop`, `swizzle`, and links that clog or reject.
     /// Loss, latency and other impairments stay.
     pub fn heal(&mut self) {
@@ -347,8 +347,8 @@ impl Simulation {
         check_snapshots(&self.world);
     }
 
-    /// Runs the cluster for this long, as a part of a real network. Returns the datagrams for addresses without a machine. Pass on
-    /// what real processes answer with [`inject`](Self::inject). No events are kept.
+    /// Runs the cluster for this long, as a part of a real network. Returns the datagrams for addresses without a machine. Pass in
+    /// the replies of real processes with [`inject`](Self::inject). No events are kept.
     pub fn run_live(&mut self, time: Duration) -> Vec<Datagram> {
         self.world.keeps_events = false;
         self.run_to(self.world.now + time);

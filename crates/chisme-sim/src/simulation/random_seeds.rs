@@ -17,7 +17,7 @@ pub fn few_seeds(few: u64, all: u64) -> impl Iterator<Item = u64> {
     seeds(if runs_all() { all } else { few })
 }
 
-/// Returns whether the environment variable `CHISME_SIM_ALL` is `1`: then tests take their time, and try everything.
+/// Returns whether the environment variable `CHISME_SIM_ALL` is `1`: tests then run their exhaustive variants.
 pub fn runs_all() -> bool {
     env::var_os("CHISME_SIM_ALL").is_some_and(|value| value == "1")
 }

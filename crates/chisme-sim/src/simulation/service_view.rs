@@ -1,4 +1,4 @@
-//! Returns the view of a simulated node in the types of production, for tests of services.
+//! Returns the view of a simulated node in the production types, for testing services.
 
 use std::time::{Duration, SystemTime};
 

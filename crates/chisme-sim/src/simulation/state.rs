@@ -23,7 +23,7 @@ impl Simulation {
         self.world.seed
     }
 
-    /// Returns the number of events so far: arrived datagrams, timers and look-ups.
+    /// Returns the number of events so far: arrived datagrams, timers and lookups.
     pub const fn event_count(&self) -> u64 {
         self.world.events
     }
@@ -52,7 +52,7 @@ impl Simulation {
 
     pub(crate) fn process(&self, label: &str) -> &Process {
         let process = self.host(label).process.as_ref();
-        process.unwrap_or_else(|| panic!("{label} does not run"))
+        process.unwrap_or_else(|| panic!("{label} is not running"))
     }
 
     /// Returns the first address of a machine.
@@ -126,13 +126,13 @@ impl Simulation {
         changes_of(self.host(label), since).find(|(_, said)| said == change).map(|(at, _)| at)
     }
 
-    /// Returns the answer to a `connect`, if it has arrived.
+    /// Returns the result of a `connect`, if it has arrived.
     pub fn report(&self, label: &str, request: RequestId) -> Option<&[ContactReport]> {
         let mut answers = self.log(label).connected.iter();
         answers.find(|(asked, _)| *asked == request).map(|(_, report)| report.as_slice())
     }
 
-    /// Returns the keys of all members, if a change of keys has ended.
+    /// Returns the keys of all members, if a key change has completed.
     pub fn keys(&self, label: &str, request: RequestId) -> Option<&[MemberKeys]> {
         let mut answers = self.log(label).keys.iter();
         answers.find(|(asked, _)| *asked == request).map(|(_, members)| members.as_slice())

@@ -1,6 +1,6 @@
 //! Classifies datagrams by their header and plain-text body. Nothing is encrypted.
 //!
-//! This is a second implementation of the format in PROTOCOL.md, so reports and captures need no
+//! This is a second implementation of the format in protocol.md, so reports and captures need no
 //! key.
 
 use chisme_proto::{Kind, SwimMessage};

@@ -1,4 +1,4 @@
-//! Records which machines and links do not work as usual, to tell expected down events from false ones.
+//! Tracks impaired machines and links, to distinguish expected Down events from false positives.
 //!
 //! Code that starts a fault registers it here, and observers read it. Machines are identified by number.
 

@@ -15,12 +15,12 @@ use crate::{millis, secs};
 /// While DNS flaps, how long its answers are empty and then correct again, in nanoseconds.
 const FLAP_PERIOD_NANOS: u64 = 5_000_000_000;
 
-/// The time of a look-up, and the time until a resolver without an answer gives up.
+/// The time of a lookup, and the time until a resolver without an answer gives up.
 const LOOKUP_TIME: Duration = millis(5);
 const LOOKUP_TIMEOUT: Duration = secs(5);
 
 impl World {
-    /// Returns how long a look-up takes on a machine, successful or not.
+    /// Returns how long a lookup takes on a machine, successful or not.
     pub(super) fn lookup_time(&self, index: usize) -> Duration {
         match &self.hosts[index].wrong_dns {
             Some(WrongDns { answer: Answer::Timeout, .. }) => LOOKUP_TIMEOUT,
@@ -46,7 +46,7 @@ impl World {
         self.hosts[index].wrong_dns.take().map_or(0, |wrong| wrong.wrong_answers)
     }
 
-    /// Resolves the seeds of a machine. If the look-up fails, the last good answer is returned, as
+    /// Resolves the seeds of a machine. If the lookup fails, the last good answer is returned, as
     /// the production seed sources do.
     pub(super) fn resolve_seeds(&mut self, index: usize) -> Input<'static> {
         let truth = self.true_addresses(index);

@@ -1,4 +1,4 @@
-//! The events in the queue, and what waits for one.
+//! The event types of the simulation queue, and the pending operations that they complete.
 
 use std::net::SocketAddr;
 use std::time::Duration;

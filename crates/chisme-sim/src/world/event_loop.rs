@@ -66,7 +66,7 @@ impl World {
         }
     }
 
-    /// Passes the answer of a look-up to a process. Before that, it reads the clock of its host as in production, because
+    /// Passes the answer of a lookup to a process. Before that, it reads the clock of its host as in production, because
     /// somebody may have set it.
     pub(super) fn pass_seeds(&mut self, index: usize, answer: Input<'_>) {
         let unix_millis = self.hosts[index].unix_millis(self.now);

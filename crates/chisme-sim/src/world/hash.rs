@@ -1,4 +1,4 @@
-//! Fast hashes that are the same on every platform. They are not suited against deliberate collisions.
+//! Fast hashes that are the same on every platform. They do not resist deliberate collisions.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};

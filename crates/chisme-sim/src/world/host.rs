@@ -42,7 +42,7 @@ pub struct Setup {
     /// The addresses that the node advertises. Default: the addresses of its socket.
     pub advertised: Option<Vec<SocketAddr>>,
     /// How many seconds the wall clock is ahead. Negative if it is behind. A running node notices a change at its next DNS
-    /// look-up.
+    /// lookup.
     pub clock_offset: i64,
     /// The labels of its seed machines. Default: the seeds of the cluster.
     pub seeds: Option<Vec<String>>,
@@ -140,10 +140,10 @@ pub(crate) struct Host {
     rng: ChaCha8Rng,
 }
 
-/// The state of a process. The page of the playground knows the states by their order.
+/// The state of a process. The playground page depends on the order of the variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProcessState {
-    /// The process works.
+    /// The process is running.
     Running,
     /// The process is frozen.
     Frozen,
@@ -188,7 +188,7 @@ pub(crate) struct Process {
     pub(crate) busy_until: Instant,
     /// Whether its next read is already scheduled.
     pub(crate) will_read: bool,
-    /// Whether a seed look-up finished while it was frozen.
+    /// Whether a seed lookup finished while it was frozen.
     pub(crate) seeds_came: bool,
     /// The lifelines that ended while it was frozen, and whether they had been open.
     pub(crate) ended_lifelines: Vec<(LifelineId, bool)>,

@@ -1,6 +1,6 @@
 //! Simulates the TCP connections between nodes.
 //!
-//! A connection carries only its first bytes. The simulation decides how it ends, and when its two ends hear of that.
+//! A connection carries only its first bytes. The simulation decides how it ends, and when each end is notified.
 
 use std::net::SocketAddr;
 use std::time::Duration;

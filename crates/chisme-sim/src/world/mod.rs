@@ -1,12 +1,12 @@
 //! The simulated world: machines, the network between them, their clocks, DNS answers, and one queue of events.
 //!
-//! The world knows no scenarios, faults or checks. An [`Observer`] sees everything that happens in it.
+//! The world does not depend on scenarios, faults or checks. An [`Observer`] sees everything that happens in it.
 //!
 //! - This module contains the [`World`]. `event_loop` executes its events, `machines` changes machines and links, `dns`
-//!   answers look-ups, `lifelines` simulates TCP connections, and `preformed` starts large clusters.
-//! - `topology` contains networks as people have them, and `routing` sends datagrams through them. Most worlds have none.
+//!   answers lookups, `lifelines` simulates TCP connections, and `preformed` starts large clusters.
+//! - `topology` models subnets and NATs, and `routing` sends datagrams through them. Most worlds have none.
 //! - `event` contains the events of the `queue`. `network` decides whether and when a datagram arrives. `disturbance`
-//!   records which machines do not work as usual.
+//!   records which machines are impaired.
 //! - `host` is a machine with its `clock` and its process. The process runs a `member`: a production node or the
 //!   `baseline`. Its `process_log` contains what it has reported, and `view` the members in it.
 //! - `dissect` classifies datagrams, `hash` contains fast hashes, and `panics` attributes panics to nodes.

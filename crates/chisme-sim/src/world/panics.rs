@@ -48,7 +48,7 @@ pub(crate) fn catch<T>(name: &str, work: impl FnOnce() -> T) -> Result<T, Cause>
     if let Ok(value) = result {
         return Ok(value);
     }
-    let what = LAST.take().unwrap_or_else(|| "a panic that said nothing".to_owned());
+    let what = LAST.take().unwrap_or_else(|| "a panic without a message".to_owned());
     Err(if in_node { Cause::Node(what) } else { Cause::Other(what) })
 }
 
@@ -62,7 +62,7 @@ fn install_hook() {
             if cfg!(panic = "abort") {
                 others(info);
                 eprintln!("this was {name}");
-                eprintln!("a build with panic = \"unwind\" goes on with the other runs");
+                eprintln!("a build with panic = \"unwind\" continues with the other runs");
             }
             CURRENT.set(Some(name));
             LAST.set(Some(describe(info)));
@@ -76,7 +76,7 @@ fn describe(info: &PanicHookInfo<'_>) -> String {
     let said = if let Some(text) = payload.downcast_ref::<String>() {
         text.as_str()
     } else {
-        payload.downcast_ref().copied().unwrap_or("a panic without words")
+        payload.downcast_ref().copied().unwrap_or("a panic without a message")
     };
     let line = said.lines().next().unwrap_or_default();
     match info.location() {

@@ -1,4 +1,4 @@
-//! The log of one process: its events, its answers and how it ended.
+//! The log of one process: its events, its command results and how it exited.
 
 use std::time::Duration;
 
@@ -14,17 +14,17 @@ use super::view::{View, change};
 pub struct ProcessLog {
     /// Its events in order of time.
     pub events: Vec<(Instant, Event)>,
-    /// Answers to `connect`.
+    /// The results of `connect`.
     pub connected: Vec<(RequestId, Vec<ContactReport>)>,
-    /// The keys of all members, after each change of keys.
+    /// The keys of all members, after each key change.
     pub keys: Vec<(RequestId, Vec<MemberKeys>)>,
-    /// Answers to `ping`.
+    /// The results of `ping`.
     pub ponged: Vec<(RequestId, Option<Duration>)>,
-    /// Answers to changes of its tags and services.
+    /// The results of tag and service updates.
     pub edited: Vec<(RequestId, Result<(), RecordError>)>,
     /// The messages that it has received, and those that it has missed.
     pub received: Vec<(Instant, Received)>,
-    /// Answers to messages that it has published.
+    /// The results of `publish`.
     pub published: Vec<(RequestId, Result<(), PublishError>)>,
     /// When and why it stopped by itself, if it did.
     pub stopped: Option<(Instant, StopReason)>,

@@ -1,7 +1,7 @@
 //! Sends datagrams and connections through the [`Topology`] of a world, and changes the interfaces of its machines.
 //!
-//! A machine in a topology has the addresses that others can send to as the addresses of its [`Setup`]. Its node names
-//! the addresses that the host has itself, as production does.
+//! A machine in a topology has the addresses that others can send to as the addresses of its [`Setup`]. Its node advertises
+//! the host's own addresses, as in production.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -1,6 +1,6 @@
-//! The view of a user who follows the events of a node.
+//! The membership view that a user reconstructs from a node's events.
 //!
-//! In a simulation of 10,000 nodes, 100 million views of members are alive. So a view of one takes four bytes, and what it says of
+//! In a simulation of 10,000 nodes, there are 100 million view entries. So an entry takes four bytes, and the identity of
 //! the process is in a list that all nodes share.
 
 use std::num::NonZeroU32;

@@ -107,8 +107,8 @@ fn cuts_that_would_do_something_else_are_refused() {
     for (cut, problem) in [
         ("islands = ['node[0]+node[1]', 'node[1]+node[2]']", "node 1 is on two islands"),
         ("islands = ['random(1)', 'node[2]']", "may overlap"),
-        ("bridge = 'node[0..2]'", "cuts nothing"),
-        ("off = 'node[0]', both_ways = true", "both_ways goes with"),
+        ("bridge = 'node[0..2]'", "has no effect"),
+        ("off = 'node[0]', both_ways = true", "both_ways requires"),
     ] {
         let text =
             format!("nodes = {{ count = 3 }}\nfault = [{{ for = '9s', cut = {{ {cut} }} }}]");

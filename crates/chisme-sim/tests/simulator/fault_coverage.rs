@@ -29,7 +29,7 @@ fn missing(more: &str) -> Vec<String> {
     match &outcome.verdict {
         Verdict::Passed => assert!(never.is_empty(), "{never:?}"),
         Verdict::Harness(cause) => {
-            let never = format!("it never happened: {} (ask for more of it", never.join(", "));
+            let never = format!("it never happened: {} (make it stronger", never.join(", "));
             assert!(cause.starts_with(&never), "{cause}");
         }
         other => panic!("{other:?}"),
@@ -135,7 +135,10 @@ fn duplicate_name_needs_two_running_nodes() {
     assert_eq!(missing_after_crashes("for = '5s'\nduplicate_name = 'node[1]'"), [""; 0]);
     for node in [2, 3] {
         let gone = format!("for = '5s'\nduplicate_name = 'node[{node}]'");
-        assert_eq!(missing_after_crashes(&gone), [format!("fault 2: names twice: node[{node}]")]);
+        assert_eq!(
+            missing_after_crashes(&gone),
+            [format!("fault 2: duplicate names: node[{node}]")]
+        );
     }
     assert_eq!(
         missing_after_crashes("for = '20s'\nduplicate_name = 'node[3]'"),

@@ -1,10 +1,10 @@
-//! The reference of scenario files has exactly the keys that the parser accepts.
+//! The scenario file reference lists exactly the keys that the parser accepts.
 
 use std::collections::BTreeSet;
 
 use chisme_sim::scenario::Scenario;
 
-const REFERENCE: &str = include_str!("../../SCENARIOS.md");
+const REFERENCE: &str = include_str!("../../../chisme-book/src/reference/scenario-files.md");
 
 /// Returns the texts between backquotes.
 fn quoted(text: &str) -> impl Iterator<Item = &str> {
@@ -33,7 +33,7 @@ fn reference_has_each_key_of_scenario_files() {
     let mut tables = 0;
     for section in sections {
         let (title, text) = section.split_once('\n').expect("a text follows the title");
-        let path = if title == "The file" { Some("") } else { quoted(title).next() };
+        let path = if title == "Top-level keys" { Some("") } else { quoted(title).next() };
         let Some(path) = path else { continue };
         let rows = text.lines().filter(|line| line.starts_with("| `"));
         let names = rows.filter_map(|row| row.split(" | ").next()).flat_map(quoted);

@@ -96,7 +96,7 @@ fn members_that_come_back_are_counted() {
     // Each of the seven others declares it down twice.
     assert_eq!((outcome.figures.revivals, outcome.figures.flaps), (14, 7));
     let cause = outcome.verdict.cause().unwrap_or_default();
-    for missed in ["revivals is 14, not", "flaps is 7, not", "peak_per_second is "] {
+    for missed in ["revivals is 14, expected", "flaps is 7, expected", "peak_per_second is "] {
         assert!(cause.contains(missed), "{cause}");
     }
 }
@@ -110,7 +110,10 @@ fn run_without_survivors_is_invalid() {
     assert_eq!(verdict, Verdict::Passed, "one node is left");
     let verdict = outcome(&format!("{text}[[fault]]\nat = '9s'\n{}", crash("node[4..8]"))).verdict;
     let cause = verdict.cause().unwrap_or_default();
-    assert!(matches!(verdict, Verdict::Harness(_)) && cause.contains("nobody runs"), "{verdict:?}");
+    assert!(
+        matches!(verdict, Verdict::Harness(_)) && cause.contains("no node is running"),
+        "{verdict:?}"
+    );
 }
 
 #[test]

@@ -44,7 +44,7 @@ fn settings_without_effect_are_rejected() {
     let cut = "cut = { off = \"half\" }";
     let fault = |with: &str| SPLIT.replace(cut, with);
     for (with, names) in [
-        ("cut = { off = 'all' }", ["line 12, fault.0.cut", "everybody"]),
+        ("cut = { off = 'all' }", ["line 12, fault.0.cut", "every node"]),
         ("swizzle = { nodes = 'half', step = '0s' }", ["line 12, fault.0.swizzle.step", "is 0s"]),
         ("link = { from = 'all', to = 'all', is = {} }", ["line 12, fault.0.link.is", "is empty"]),
         (
@@ -53,16 +53,16 @@ fn settings_without_effect_are_rejected() {
         ),
         (
             "flip_flop = { nodes = 'all', period = '1s' }",
-            ["line 12, fault.0.flip_flop", "everybody"],
+            ["line 12, fault.0.flip_flop", "every node"],
         ),
-        ("cut = { islands = ['half', 'all'] }", ["line 12, fault.0.cut", "everybody"]),
+        ("cut = { islands = ['half', 'all'] }", ["line 12, fault.0.cut", "every node"]),
         (
             "cut = { from = 'node[3]', to = 'node[3]' }",
-            ["line 12, fault.0.cut", "\"node[3]\" and \"node[3]\" are one and the same node"],
+            ["line 12, fault.0.cut", "\"node[3]\" and \"node[3]\" are the same node"],
         ),
         (
             "link = { from = 'first(1)', to = 'node[0]', is = { loss = 0.5 } }",
-            ["line 12, fault.0.link", "one and the same node"],
+            ["line 12, fault.0.link", "the same node"],
         ),
         ("dns = { nodes = 'all', answer = 'disjoint' }", ["line 12, fault.0.dns", "nodes.zones"]),
         (
@@ -81,14 +81,14 @@ fn settings_without_effect_are_rejected() {
     assert!(Scenario::parse("test", &fault(within)).is_ok(), "the two nodes lose each other");
     refused(&SPLIT.replace("20s", "0s"), ["line 11, fault.0.for", "is 0s"]);
     let few = fault("cut = { majorities = true }").replace("count = 8", "count = 3");
-    refused(&few, ["fault.0.cut", "reaches a majority"]);
+    refused(&few, ["fault.0.cut", "would reach all others"]);
     let network = |with: &str| format!("{SPLIT}\n[network]\n{with}\n");
     let three = "latency = { min = '1ms', max = '2ms', percent = 5 }";
     refused(&network(three), ["line 15", "{ usual, rare, percent }"]);
     let burst = "burst = { good = '1ns', bad = '1s', loss = 1.0 }";
     refused(&network(burst), ["network", "burst.good"]);
     let grid = |with: &str| format!("{SPLIT}\n[grid]\n{with}\n");
-    refused(&grid("why = ['a', 'b']"), ["line 15, grid.why", "does nothing"]);
+    refused(&grid("why = ['a', 'b']"), ["line 15, grid.why", "has no effect"]);
     refused(&grid("'network.lossy' = [0.1]"), ["line 15, grid.network.lossy", "unknown field"]);
     let acquainted = SPLIT.replace("count = 8", "count = 8\nacquainted = true");
     let most = |n| format!("{acquainted}\n[config]\nmax_members = {n}\n");
@@ -108,7 +108,7 @@ fn settings_without_effect_are_rejected() {
     let target = |with: &str| format!("{SPLIT}\n[[target]]\n{with}\n");
     refused(&target("expect = {}"), ["line 14, target.0", "expects nothing"]);
     let at = "at = { x = 1 }\nexpect = { downs = 1 }";
-    refused(&target(at), ["line 14, target.0", "stands nowhere"]);
+    refused(&target(at), ["line 14, target.0", "does not appear"]);
 }
 
 #[test]
@@ -152,7 +152,10 @@ fn scenarios_changed_in_code_are_validated() {
         [(network, "network.loss", 0.02), (fault, "fault.0.link.is.loss", 0.5)]
     {
         let message = cause(change, f64::NAN);
-        assert!(message.contains(place) && message.contains("is NaN; it is a part"), "{message}");
+        assert!(
+            message.contains(place) && message.contains("is NaN; expected a fraction"),
+            "{message}"
+        );
         assert_eq!(cause(change, possible), "");
     }
 }
@@ -171,7 +174,7 @@ fn unknown_group_members_are_rejected() {
     }
     let all = SPLIT.replace("cut = { off = \"half\" }", "crash = 'all'");
     assert!(Scenario::parse("test", &all).is_ok(), "the nodes start again");
-    refused(&all.replace("for = \"20s\"", ""), ["fault: ", "nobody is left"]);
+    refused(&all.replace("for = \"20s\"", ""), ["fault: ", "no node is left"]);
     let grid = format!("{}\n[grid]\n'nodes.count' = [12, 8]", SPLIT.replace("half", "node[9]"));
     refused(&grid, ["fault.0.cut", "nodes 0 to 7"]);
     let grid = grid.replace("[12, 8]", "[12, 10]");
@@ -213,7 +216,7 @@ fn out_of_range_numbers_are_rejected() {
         (
             cut,
             "[fault.link]\nfrom = 'all'\nto = 'rest'\n[fault.link.is]\nmtu = 9\nloss = 1.5",
-            ["line 17, fault.0.link.is.loss", "is 1.5; it is a part"],
+            ["line 17, fault.0.link.is.loss", "is 1.5; expected a fraction"],
         ),
         (
             cut,

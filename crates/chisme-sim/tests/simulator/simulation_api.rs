@@ -65,7 +65,7 @@ fn wrong_view_is_reported_with_its_cause() {
     }
     cluster.assert_never_down(&["n0", "n1"]);
     let message = failure(|| cluster.assert_never_down(&["n1", "n2"]));
-    assert!(message.contains("called n2 Down at "), "{message}");
+    assert!(message.contains("declared n2 down at "), "{message}");
     assert!(message.contains("; reason: no response for "), "{message}");
     let message = failure(|| _ = cluster.expect_view_within(secs(1), "n0", &["n0"]));
     assert!(message.contains("not within 1s: n0 should not see n1"), "{message}");
@@ -92,7 +92,7 @@ fn unknown_label_error_lists_known_labels() {
 #[test]
 fn formation_error_lists_unknown_seeds() {
     let message = failure(|| _ = Simulation::builder().seed_nodes(&["m0", "n7"]).formed());
-    assert!(message.ends_with("; these seeds are no machines: m0, n7"), "{message}");
+    assert!(message.ends_with("; these seeds are not machines: m0, n7"), "{message}");
     let message = failure(|| Simulation::builder().build().assert_complete());
     assert!(!message.contains("seeds"), "{message}");
 }
@@ -109,14 +109,14 @@ fn down_counts_after_observer_restarts() {
     cluster.expect_complete_within(secs(15));
     cluster.assert_never_down(&["n0", "n1"]);
     let message = failure(|| cluster.assert_never_down(&["n2"]));
-    assert!(message.contains(" called n2 Down at "), "{message}");
+    assert!(message.contains(" declared n2 down at "), "{message}");
 }
 
 #[test]
 fn invalid_network_values_report_their_range() {
     let builder = Simulation::builder;
     for (wrong, message) in [(f64::NAN, "NaN"), (-1.0, "-1"), (7.0, "7")] {
-        let of = |what| format!("{what} is {message}; it is a part of all, from 0.0 to 1.0");
+        let of = |what| format!("{what} is {message}; expected a fraction from 0.0 to 1.0");
         assert_eq!(failure(|| _ = builder().loss(wrong)), of("loss"));
         assert_eq!(failure(|| _ = builder().duplicate(wrong)), of("duplicate"));
         let mut cluster = builder().build();
@@ -124,7 +124,7 @@ fn invalid_network_values_report_their_range() {
         cluster.network().duplicate = wrong;
         assert_eq!(failure(|| cluster.run_for(secs(1))), of("duplicate"));
     }
-    let message = "latency is at least 40ms; it is at most 10ms, which is shorter";
+    let message = "the minimum latency 40ms exceeds the maximum latency 10ms";
     assert_eq!(failure(|| _ = builder().latency(millis(40), millis(10))), message);
     let mut cluster = builder().build();
     cluster.network().latency_min = millis(40);

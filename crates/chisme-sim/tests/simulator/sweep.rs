@@ -65,7 +65,7 @@ fn summary_pools_runs_of_a_point() {
     assert!(summary.first_suspicion.max < first.max && first.p50 <= all.p50 && all.p50 <= all.p99);
     assert!(summary.converged.is_some_and(|converged| converged > 1.0));
     let Verdict::Unexpected(cause) = worst(&results) else { panic!("{:?}", worst(&results)) };
-    assert!(cause.contains("downs is 3, not at most 0"), "{cause}");
+    assert!(cause.contains("downs is 3, expected at most 0"), "{cause}");
 }
 
 #[test]

@@ -11,13 +11,13 @@ use serde::{Deserialize, Serialize};
 pub struct DownCause {
     /// `no_response`, `process_exited`, `frozen` or `restarted`. Later versions may add others.
     pub reason: String,
-    /// How long the detecting node had probed the member in vain, in milliseconds.
+    /// How long the detecting node had probed the member without a response, in milliseconds.
     pub silence_ms: u64,
     /// The member that detected the failure, `name@host`. Absent if the agent's own node detected it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "utoipa", schema(nullable = false))]
     pub reported_by: Option<String>,
-    /// The cause as one line for people. The wording may change.
+    /// A human-readable, one-line description of the cause. The wording may change.
     pub text: String,
 }
 

@@ -1,4 +1,4 @@
-//! Parses durations such as `10s` or `1m 30s`, for both programs.
+//! Parses durations such as `10s` or `1m 30s`, for `chisme` and `chisme-sim`.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ const MAX_BYTES: usize = 100;
 /// `humantime` panics if the sum reaches 2^64 seconds (humantime#66). Within both limits, it stays below 2^62.
 const MAX_DIGITS: usize = 10;
 
-/// The text is not a duration.
+/// An error from parsing a duration.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum DurationError {
     /// The text, or a number in it, is too long.
@@ -23,10 +23,10 @@ pub enum DurationError {
     Syntax(humantime::DurationError),
 }
 
-/// Parses a duration in the syntax of `humantime`, from untrusted text.
+/// Parses a duration in `humantime` syntax from untrusted input.
 ///
 /// # Errors
-/// [`DurationError`] if the text is no duration, or too long.
+/// [`DurationError`] if the input is not a duration, or is too long.
 #[allow(clippy::disallowed_methods, reason = "the limits rule out the panic")]
 pub fn parse_duration(text: &str) -> Result<Duration, DurationError> {
     if text.len() > MAX_BYTES {

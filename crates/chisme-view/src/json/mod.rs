@@ -19,56 +19,60 @@ pub use self::down_cause::DownCause;
 pub use self::duration::{DurationError, parse_duration};
 use crate::NodeContext;
 
-/// A member.
+/// A cluster member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "utoipa", derive(utoipa::ToSchema))]
 pub struct Member {
-    /// `name@host`.
+    /// The node name, `name@host`.
     pub name: String,
     /// `alive`, `suspect`, `down` or `left`.
     #[cfg_attr(feature = "utoipa", schema(schema_with = schema::member_state))]
     pub state: String,
-    /// Whether it is suspected, but the kernel of its host answers: its process is frozen.
+    /// Whether the member is suspect while its host's kernel still responds, which means that its
+    /// process is frozen.
     #[serde(default)]
     #[cfg_attr(feature = "utoipa", schema(required))]
     pub busy: bool,
-    /// Whether it is shown as left because a user has removed it. Written only if true.
+    /// Whether the member is listed as left because an operator removed it. Present only if true.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub forgotten: bool,
-    /// Why it is down. Absent in every other state.
+    /// Why the member is down. Absent in every other state.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "utoipa", schema(nullable = false))]
     pub down_cause: Option<DownCause>,
-    /// Its addresses, IPv4 first. If it has services, it answers the asked node there.
+    /// The member's addresses, IPv4 first. For a member with services, the addresses at which it
+    /// responds to the queried node.
     #[cfg_attr(feature = "utoipa", schema(value_type = Vec<String>))]
     pub addrs: Vec<SocketAddr>,
-    /// `unverified` or `unreachable` if it has services, and no address is known to work. Absent otherwise.
+    /// `unverified` or `unreachable` if the member has services and no address is known to work.
+    /// Absent otherwise.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "utoipa", schema(nullable = false))]
     pub reachability: Option<String>,
-    /// Only for the asked node, if it advertises the address of a NAT: where its own host reaches its services.
+    /// The address at which the local host reaches this member's services. Present only for the
+    /// queried node, if it advertises a NAT address.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "utoipa", schema(value_type = Option<String>, nullable = false))]
     pub host_ip: Option<IpAddr>,
     /// `ipv4`, `ipv6`, `dual` or `none`.
     #[cfg_attr(feature = "utoipa", schema(schema_with = schema::family))]
     pub family: String,
-    /// When it came up, went down or left: RFC 3339, UTC.
+    /// When the member came up, went down or left (RFC 3339, UTC).
     #[cfg_attr(feature = "utoipa", schema(format = DateTime))]
     pub since: String,
-    /// Its session, in hexadecimal digits.
+    /// The member's session, in hexadecimal.
     pub session: String,
-    /// Whether it is the node that was asked.
+    /// Whether the member is the queried node.
     pub local: bool,
-    /// The smoothed round-trip time to it in microseconds, if known.
+    /// The smoothed round-trip time to the member in microseconds, if known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "utoipa", schema(nullable = false))]
     pub rtt_us: Option<u64>,
-    /// Its tags. Empty if it is not up.
+    /// The member's tags. Empty if the member is not up.
     #[serde(default)]
     #[cfg_attr(feature = "utoipa", schema(required))]
     pub tags: BTreeMap<String, String>,
-    /// Its services, sorted by id.
+    /// The member's services, sorted by id.
     #[serde(default)]
     #[cfg_attr(feature = "utoipa", schema(required))]
     pub services: Vec<Service>,
@@ -78,39 +82,40 @@ pub struct Member {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "utoipa", derive(utoipa::ToSchema))]
 pub struct Service {
-    /// Its name.
+    /// The service name.
     pub name: String,
-    /// Tells it from the other services of its member. By default it is the name.
+    /// The service id, unique on its member. Defaults to the name.
     #[serde(default)]
     #[cfg_attr(feature = "utoipa", schema(required))]
     pub id: String,
-    /// Its own IP address or host name. Absent if it is at the addresses of its member.
+    /// The service's own IP address or host name. Absent if the service uses its member's
+    /// addresses.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub address: String,
-    /// Its own tags.
+    /// The service's tags.
     #[serde(default)]
     #[cfg_attr(feature = "utoipa", schema(required))]
     pub tags: Vec<String>,
-    /// Its version. Free text, may be empty.
+    /// The service version. Free text, may be empty.
     #[serde(default)]
     #[cfg_attr(feature = "utoipa", schema(required))]
     pub version: String,
-    /// Its port. 0 if it has none.
+    /// The service port, or 0 if it has none.
     #[serde(default)]
     #[cfg_attr(feature = "utoipa", schema(required))]
     pub port: u16,
     /// `starting`, `running`, `draining`, `paused` or `failing`.
     #[cfg_attr(feature = "utoipa", schema(schema_with = schema::service_status))]
     pub status: String,
-    /// Its weight in weighted selection.
+    /// The service's weight in weighted selection.
     pub weight: u16,
-    /// Its metadata: free text by key. If a health check of an agent fails, `check` has the reason.
+    /// Free-form key-value metadata. If an agent's health check fails, `check` holds the reason.
     #[serde(default)]
     #[cfg_attr(feature = "utoipa", schema(required))]
     pub metadata: BTreeMap<String, String>,
 }
 
-/// A service on one member.
+/// An instance of a service, running on one member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "utoipa", derive(utoipa::ToSchema))]
 pub struct Instance {
@@ -120,15 +125,15 @@ pub struct Instance {
     /// `service.address` is a host name.
     #[cfg_attr(feature = "utoipa", schema(value_type = Vec<String>))]
     pub addrs: Vec<SocketAddr>,
-    /// Whether it is on the node that was asked.
+    /// Whether the instance is on the queried node.
     pub local: bool,
     /// The service as that member registered it.
     pub service: Service,
-    /// The member, without its tags and services. Else each row would repeat all of them.
+    /// The member, without its tags and services, which each row would otherwise repeat.
     pub member: Member,
 }
 
-/// All members at one moment.
+/// A point-in-time view of the cluster's members.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Snapshot {
     /// The members that are up, sorted by name. One of them is local.
@@ -231,7 +236,7 @@ impl TryFrom<Member> for crate::Member {
 }
 
 fn invalid(field: &str, error: impl std::fmt::Display) -> InvalidField {
-    InvalidField(format!("{field} of a member: {error}"))
+    InvalidField(format!("member {field}: {error}"))
 }
 
 impl From<&chisme_proto::Service> for Service {
@@ -353,13 +358,13 @@ mod schema {
     }
 
     pub(super) fn family() -> ObjectBuilder {
-        one_of(&["ipv4", "ipv6", "dual", "none"], "The address families that it advertises.")
+        one_of(&["ipv4", "ipv6", "dual", "none"], "The advertised address families.")
     }
 
     pub(super) fn service_status() -> ObjectBuilder {
         one_of(
             &["starting", "running", "draining", "paused", "failing"],
-            "Only running services get work.",
+            "Only running services receive requests.",
         )
     }
 
@@ -437,6 +442,6 @@ mod tests {
         let member = crate::Member::started("n1@host", 1);
         let json = serde_json::to_string(&member).expect("it can be written");
         let error = serde_json::from_str::<crate::Member>(&json.replace("alive", "ill"));
-        assert!(error.expect_err("no such state").to_string().contains("state of a member"));
+        assert!(error.expect_err("no such state").to_string().contains("member state"));
     }
 }

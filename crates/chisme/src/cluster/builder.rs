@@ -1,4 +1,4 @@
-//! The settings of a node. [`Builder::start`] checks all of them.
+//! Node configuration and its validation: [`Builder`] and [`StartError`].
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -18,49 +18,49 @@ use crate::platform::{OperatingSystem, Platform};
 use crate::seed::{self, ResolverSettings, Seed, SeedSource};
 use crate::testing::Host;
 
-/// Why a node cannot start. No socket or task is left behind.
+/// An error from starting a node. No socket or task is left behind.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
-    /// The name of the node or of the cluster is not valid.
+    /// The node name or the cluster name is invalid.
     #[error(transparent)]
     Name(#[from] NameError),
     /// No cookie was given.
-    #[error("a node needs a cookie: the secret that its cluster shares")]
+    #[error("no cookie: set the cluster's shared secret with Builder::cookie")]
     NoCookie,
-    /// A seed is not valid.
+    /// A seed is invalid.
     #[error(transparent)]
     Seed(#[from] seed::ParseSeedError),
     /// A requested address cannot be bound.
-    #[error("cannot bind {addr}, the address asked for: {error}")]
+    #[error("cannot bind the requested address {addr}: {error}")]
     Bind {
         /// The address.
         addr: SocketAddr,
-        /// The error of the system.
+        /// The operating system error.
         error: io::Error,
     },
-    /// No port of the default range can be bound.
+    /// No port in the default range can be bound.
     #[error(
-        "cannot bind any port from {DEFAULT_PORT} to {last}, the default range: {error}; give a port of its own to each further node of this host"
+        "cannot bind any port from {DEFAULT_PORT} to {last}, the default range: {error}; set an explicit port for each additional node on this host"
     )]
     NoFreePort {
         /// The last port that was tried.
         last: u16,
-        /// The error of the system.
+        /// The operating system error.
         error: io::Error,
     },
     /// More than one address of the same family was given.
-    #[error("bind takes one IPv4 and one IPv6 address at most; a second one is {0}")]
+    #[error("cannot also bind {0}: expected at most one IPv4 and one IPv6 address")]
     TooManyAddresses(SocketAddr),
-    /// The settings contradict each other or are out of range. The text says which.
+    /// The settings conflict or are out of range. The message has the details.
     #[error("{0}")]
     Config(String),
-    /// The system cannot run the node: it has no thread or no random numbers for it.
+    /// The operating system cannot provide a thread or random numbers for the node.
     #[error("cannot run the node: {0}")]
     System(io::Error),
 }
 
-/// Collects the settings of a node; [`start`](Self::start) checks them.
+/// Configures a node. [`start`](Self::start) validates the settings and starts it.
 #[must_use = "a builder does nothing until it is started"]
 pub struct Builder {
     pub(super) name: String,
@@ -139,117 +139,142 @@ impl Builder {
         self
     }
 
-    /// Also accepts datagrams that are sealed with this cookie, so that the cookie can be changed
-    /// node by node. Name at most [`MAX_ACCEPTED_KEYS`](crate::keys::MAX_ACCEPTED_KEYS).
+    /// Adds a cookie that is accepted on incoming datagrams, so that the cookie can be rotated node
+    /// by node.
+    ///
+    /// The limit is [`MAX_ACCEPTED_KEYS`](crate::keys::MAX_ACCEPTED_KEYS).
     pub fn accept_cookie(mut self, cookie: Cookie) -> Self {
         self.accepted.push(cookie);
         self
     }
 
-    /// Sets what happens when a member changes the cookie of the cluster, as `chisme keys rotate` does: `save` must store
-    /// the new cookie where the next start of this process finds it, and return whether that succeeded. Without this, or if
-    /// it fails, the process cannot join after a restart, and the member that changes the cookie is told so. `save` may block.
+    /// Sets the callback that persists a new cookie after a key rotation, such as `chisme keys
+    /// rotate`.
+    ///
+    /// `save` must store the cookie where this process reads it at its next start, and return
+    /// whether that succeeded. It may block.
+    ///
+    /// If the callback is missing or fails, the process cannot rejoin after a restart. The member
+    /// that rotates the key is notified of this.
     pub fn save_cookie(mut self, save: impl Fn(Cookie) -> bool + Send + Sync + 'static) -> Self {
         self.save_cookie = Some(Arc::new(save));
         self
     }
 
-    /// Sets whether the node encrypts its datagrams, and whether it drops plain ones. Default: [`Encryption::Off`], which
-    /// only authenticates them.
+    /// Sets whether the node encrypts its datagrams, and whether it drops unencrypted ones.
+    ///
+    /// Default: [`Encryption::Off`], which only authenticates datagrams.
     pub const fn encryption(mut self, encryption: Encryption) -> Self {
         self.encryption = encryption;
         self
     }
 
-    /// Adds a network in which other nodes may have their addresses. The node drops datagrams and connections from
-    /// elsewhere, never sends there, and ignores members without an allowed address. All nodes should have the same
-    /// networks. Default: all.
+    /// Adds a network to the allowlist of peer addresses. Default: any address is allowed.
+    ///
+    /// The node drops datagrams and connections from other addresses, does not send to them, and
+    /// ignores members without an allowed address. Use the same allowlist on every node.
     pub fn allow(mut self, network: IpNet) -> Self {
         self.allowed.push(network);
         self
     }
 
-    /// Sets the maximum number of other members. The node rejects newcomers beyond it. Default
-    /// 65,536. If other members let more in, the node logs a warning, and lists up to twice as many.
+    /// Sets the maximum number of other members. Default: 65,536.
+    ///
+    /// Beyond the limit, the node rejects joining nodes. If other members admit more, the node logs
+    /// a warning and lists up to twice the limit.
     pub const fn max_members(mut self, members: usize) -> Self {
         self.max_members = Some(members);
         self
     }
 
-    /// Sets whether the previous process of this node had peers. If so, the node is [joining](crate::NodeState::Joining) for
-    /// up to 90 s even if it has no seeds, because those peers will look for it. Default false.
+    /// Sets whether this node had peers before it restarted. Default: false.
+    ///
+    /// If so, the node stays [joining](crate::NodeState::Joining) for up to 90 s even without
+    /// seeds, because its former peers will try to reconnect.
     pub const fn had_peers(mut self, had_peers: bool) -> Self {
         self.had_peers = had_peers;
         self
     }
 
-    /// Sets whether the node is only [ready](Cluster::readiness) after it has joined, or when its seeds resolve to itself
-    /// alone. Turn it on if the seeds list all running nodes, as a headless service of Kubernetes does. Default false.
+    /// Sets whether the node must join before it is [ready](Cluster::readiness). Default: false.
     ///
-    /// Without it, the node also counts as the first one if the seed names do not exist, or if no process runs at any seed
-    /// address. A network partition at its start looks the same.
+    /// A node whose seeds resolve only to itself is still ready. Enable this setting if the seeds
+    /// list all running nodes, as a Kubernetes headless service does.
+    ///
+    /// When disabled, the node also starts a new cluster if the seed names do not exist, or if no
+    /// process runs at any seed address. A network partition during startup can look the same.
     pub const fn require_seeds(mut self, require_seeds: bool) -> Self {
         self.require_seeds = require_seeds;
         self
     }
 
-    /// Sets whether the node keeps idle TCP connections to three members, and accepts those of others on the port that
-    /// it has for UDP. They show at once that a process has ended. Default true.
+    /// Enables or disables lifelines: idle TCP connections that reveal a process crash immediately.
+    /// Default: true.
+    ///
+    /// The node keeps lifelines to three members, and accepts incoming lifelines on the same port
+    /// number as UDP.
     pub const fn lifelines(mut self, lifelines: bool) -> Self {
         self.lifelines = lifelines;
         self
     }
 
-    /// Sets the name of the cluster. Nodes of clusters with different names ignore each other.
-    /// Default `default`.
+    /// Sets the cluster name. Nodes with different cluster names ignore each other. Default:
+    /// `default`.
     pub fn cluster_name(mut self, name: &str) -> Self {
         self.cluster = Some(name.to_owned());
         self
     }
 
-    /// Sets how long the node remembers members that are down, and tries to reach them. Default: 72 hours. Parts of a cluster
-    /// that were apart for longer still find each other by their seeds.
+    /// Sets how long the node remembers down members and tries to reconnect to them. Default: 72
+    /// hours.
+    ///
+    /// After a longer partition, the cluster can still merge through its seeds.
     pub const fn forget_after(mut self, time: Duration) -> Self {
         self.forget_after = Some(time);
         self
     }
 
-    /// Adds a local address to bind: one, or one of each family. With port 0 the system chooses the
-    /// port. Default: all addresses of both families, on [`DEFAULT_PORT`] or the next free one of
-    /// the 16 ports from there.
+    /// Adds a local address to bind, at most one per address family. With port 0, the operating
+    /// system chooses the port.
+    ///
+    /// Default: all IPv4 and IPv6 addresses, on the first free port of the 16 that start at
+    /// [`DEFAULT_PORT`].
     pub fn bind(mut self, addr: SocketAddr) -> Self {
         self.bind.push(addr);
         self
     }
 
-    /// Sets the address that peers use to reach this node, once per family. Port 0 stands for the
-    /// bound port. Default: the bound address, or the source address that the system would choose.
+    /// Sets the address that peers use to reach this node, at most one per address family. Port 0
+    /// means the bound port.
+    ///
+    /// Default: the bound address, or the source address that the operating system would choose.
     pub fn advertise(mut self, addr: SocketAddr) -> Self {
         self.advertise.push(addr);
         self
     }
 
-    /// Adds a seed, where the node looks for first contacts. [`Seed`] lists the formats.
+    /// Adds a seed: an address or DNS name through which the node joins. [`Seed`] lists the
+    /// formats.
     pub fn seed(mut self, seed: &str) -> Self {
         self.seeds.push(seed.to_owned());
         self
     }
 
-    /// Adds another source of first contacts.
+    /// Adds a custom source of seed addresses.
     pub fn seed_source(mut self, source: impl SeedSource) -> Self {
         self.sources.push(Box::new(source));
         self
     }
 
-    /// Adds a tag that the node has from its start; see [`Cluster::merge_tags`]. If a key is given
-    /// twice, the last value counts.
+    /// Adds an initial tag. If a key is given twice, the last value wins. To change tags later, use
+    /// [`Cluster::merge_tags`].
     pub fn tag(mut self, key: &str, value: &str) -> Self {
         self.record.tags.insert(key.to_owned(), value.to_owned());
         self
     }
 
-    /// Registers a service from the start of the node until [`Cluster::deregister`]. If an id is
-    /// given twice, the last service counts.
+    /// Registers a service at startup, until [`Cluster::deregister`] is called. If an id is given
+    /// twice, the last service wins.
     pub fn service(mut self, service: Service) -> Self {
         self.record = self.record.with_service(service);
         self
@@ -267,7 +292,7 @@ impl Builder {
         self
     }
 
-    /// Sets how often the node looks its seeds up.
+    /// Sets how often the node re-resolves its seeds.
     pub fn seed_cadence(mut self, cadence: SeedCadence) -> Self {
         self.cadence = cadence;
         self
@@ -279,7 +304,7 @@ impl Builder {
         self
     }
 
-    /// Sets the protocol versions that the node supports, for tests of upgrades.
+    /// Sets the supported protocol versions, for upgrade tests.
     #[doc(hidden)]
     pub fn versions(mut self, versions: VersionRange) -> Self {
         self.versions = versions;
@@ -293,18 +318,20 @@ impl Builder {
         self
     }
 
-    /// Sets the other nodes on this host. The sender of the channel keeps the list current. A peer
-    /// that dials this node to find one of them by name gets its port.
+    /// Sets the list of other nodes on this host, which the channel's sender keeps up to date.
+    ///
+    /// A peer that dials this node in search of a sibling is redirected to the sibling's port.
     #[doc(hidden)]
     pub fn siblings(mut self, siblings: watch::Receiver<Vec<Sibling>>) -> Self {
         self.siblings = Some(siblings);
         self
     }
 
-    /// Checks the settings, as [`start`](Self::start) does, but opens no socket and starts nothing.
+    /// Validates the settings like [`start`](Self::start), without opening sockets or starting the
+    /// node.
     ///
     /// # Errors
-    /// [`StartError`] if a setting is wrong.
+    /// [`StartError`] if a setting is invalid.
     pub fn check(&self) -> Result<(), StartError> {
         NodeName::parse(&self.name)?;
         for seed in &self.seeds {
@@ -351,7 +378,7 @@ pub(super) fn check_bind(requested: &[SocketAddr]) -> Result<(), StartError> {
     }
     for &addr in requested {
         if addr.port() == KERNEL_PORT {
-            let why = "this port must stay closed, because others ask there whether the host lives";
+            let why = "this port must stay closed, because peers use it to probe the host";
             return Err(StartError::Bind { addr, error: io::Error::other(why) });
         }
     }

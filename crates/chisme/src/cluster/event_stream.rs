@@ -1,4 +1,4 @@
-//! The stream of events. Each reader follows it at its own pace.
+//! The membership event stream. Each subscriber reads at its own pace.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -16,7 +16,8 @@ use crate::view::latest;
 use crate::view::snapshot::Published;
 
 impl Cluster {
-    /// Returns a stream that starts with an [`Event::Snapshot`] of this moment, and continues with all later changes.
+    /// Subscribes to membership events. The stream starts with an [`Event::Snapshot`] of the
+    /// current view, followed by the changes to it.
     pub fn events(&self) -> Events {
         // Subscribe first, so that no change falls between the snapshot and the events.
         let receiver = self.channels().events.resubscribe();
@@ -56,7 +57,7 @@ enum Next {
 }
 
 impl Events {
-    /// Returns the next event. None after [`Event::Stopped`].
+    /// Returns the next event, or `None` after [`Event::Stopped`].
     ///
     /// Cancel safe.
     pub async fn next(&mut self) -> Option<Event> {

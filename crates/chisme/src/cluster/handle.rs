@@ -1,4 +1,4 @@
-//! The handle to a running node. It is cheap to clone. Dropping the last one stops the node.
+//! [`Cluster`], the handle to a running node: membership, readiness, connecting and shutdown.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -27,16 +27,20 @@ use crate::view::subscriptions::Subscriptions;
 /// The maximum duration of [`Cluster::leave`] and [`Cluster::stop`]: the limit of the protocol and a margin.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A running node of a cluster.
+/// A handle to a running cluster node.
 ///
-/// Clones are handles to the same node. Dropping the last one has the effect of [`stop`](Self::stop): peers detect a
-/// failure. The port is free for the next node at once: on a real host, the drop blocks for that, usually for less than a
-/// millisecond and at most for a second.
+/// Clones are cheap and refer to the same node. Dropping the last handle acts like
+/// [`stop`](Self::stop), so peers detect a failure. Call [`leave`](Self::leave) for a graceful
+/// shutdown.
+///
+/// On a real host, the last drop blocks until the port is released: usually for less than a
+/// millisecond, and at most for a second.
 ///
 /// # Cancel safety
 ///
-/// Each async method says whether it is cancel safe. If it is, dropping its future changes nothing, so it may be a branch
-/// of `tokio::select!`. Otherwise the node may or may not have done the work.
+/// Dropping the future of a method that is documented as cancel safe has no effect, so you can use
+/// it in `tokio::select!`. If you cancel any other method, the operation may or may not take
+/// effect.
 #[derive(Clone, Debug)]
 pub struct Cluster(Arc<Inner>);
 
@@ -80,34 +84,34 @@ pub(crate) struct FixedSettings {
     pub(crate) platform: Arc<dyn Platform>,
 }
 
-/// The node has stopped. [`Cluster::stopped`] returns why.
+/// The error returned after the node has stopped. [`Cluster::stopped`] returns the reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the node has stopped")]
 pub struct Stopped;
 
-/// Why [`Cluster::connect`] or [`Cluster::ping`] has reached no member.
+/// An error from [`Cluster::connect`] or [`Cluster::ping`].
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConnectError {
-    /// The text is not a seed.
+    /// The seed is invalid.
     #[error(transparent)]
     Seed(#[from] ParseSeedError),
     /// The name cannot be resolved.
-    #[error("cannot look {seed} up: {error}")]
+    #[error("cannot resolve {seed}: {error}")]
     Lookup {
         /// The seed.
         seed: String,
         /// The error of the look-up.
         error: SeedError,
     },
-    /// No address belongs to a member. The report tells what each of them said.
-    #[error("no member was joined; {0}")]
+    /// No address led to a member. The report has the result for each address.
+    #[error("could not join any member; {0}")]
     NotJoined(ConnectReport),
-    /// The text is not a node name.
+    /// The node name is invalid.
     #[error(transparent)]
     Name(#[from] NameError),
-    /// No such member is up, or it did not answer three pings within one second.
-    #[error("{0} did not answer: it is no member that is up, or it cannot be reached")]
+    /// The member is unknown or not up, or did not answer three pings within one second.
+    #[error("{0} did not answer: it is not a live member, or it is unreachable")]
     NoAnswer(NodeName),
     /// The node has stopped.
     #[error(transparent)]
@@ -158,33 +162,38 @@ impl Cluster {
         &self.0.fixed.bound
     }
 
-    /// Returns the current view. It never waits. After the node has stopped, this is its last view of the others.
+    /// Returns the current membership view, without blocking. After the node has stopped, returns
+    /// its last view of the other members.
     pub fn snapshot(&self) -> Arc<Snapshot> {
         self.0.channels.snapshots.get().snapshot
     }
 
-    /// Returns all members that are up, including this node while it runs, sorted by name. It never waits.
+    /// Returns the members that are up, sorted by name, including this node while it runs. Does not
+    /// block.
     pub fn members(&self) -> Vec<Member> {
         self.snapshot().members().to_vec()
     }
 
-    /// Returns whether the node is ready: it has joined the cluster, or is its first node. It never waits.
+    /// Returns whether the node is ready: it has joined the cluster, or is its first node. Does not
+    /// block.
     ///
-    /// Use it for a readiness probe. [`readiness`](Self::readiness) has the rules and the reason.
+    /// Use this for a readiness probe. [`readiness`](Self::readiness) describes the rules and
+    /// returns the reason.
     pub fn is_ready(&self) -> bool {
         self.readiness().is_ok()
     }
 
-    /// Returns why the node is not ready. It never waits.
+    /// Checks whether the node is ready, and returns the reason if it is not. Does not block.
     ///
-    /// A node is ready unless it is [joining](crate::NodeState::Joining), leaving or stopped. A node that is cut off later
-    /// stays ready, because it may be the last survivor. On Kubernetes, set [`require_seeds`](crate::Builder::require_seeds).
+    /// A node is ready unless it is [joining](crate::NodeState::Joining), leaving or stopped. A
+    /// node that becomes isolated later stays ready, because it may be the last survivor. On
+    /// Kubernetes, set [`require_seeds`](crate::Builder::require_seeds).
     ///
-    /// The services of a member are known up to a second after the member. See
+    /// A member's services can arrive up to a second after the member itself. See
     /// [`wait_for_services`](Self::wait_for_services).
     ///
     /// # Errors
-    /// [`NotReady`], whose text tells an operator what to check.
+    /// [`NotReady`], whose message explains what to check.
     pub fn readiness(&self) -> Result<(), NotReady> {
         let published = self.0.channels.snapshots.get();
         if !published.is_member() {
@@ -193,18 +202,19 @@ impl Cluster {
         published.reach.not_ready.map_or(Ok(()), Err)
     }
 
-    /// Returns what this node knows of its cluster. It never waits.
+    /// Returns the state of this node, such as joining or joined. Does not block.
     pub fn state(&self) -> NodeState {
         self.0.channels.snapshots.get().reach.state
     }
 
-    /// Returns whether this node has once had the same members, tags and services as a peer. It never waits.
+    /// Returns whether this node has been in sync with a peer at least once: same members, tags and
+    /// services. Does not block.
     #[doc(hidden)]
     pub fn is_synced(&self) -> bool {
         self.0.channels.snapshots.get().reach.is_synced
     }
 
-    /// Returns how well this node is connected. It never waits.
+    /// Returns this node's connectivity to the cluster. Does not block.
     pub fn health(&self) -> Health {
         let published = self.0.channels.snapshots.get();
         let reach =
@@ -212,16 +222,17 @@ impl Cluster {
         Health::new(&published.snapshot, reach, self.0.channels.clock.now())
     }
 
-    /// Dials all addresses of `seed` and waits for the answers. [`Seed`] lists the formats.
+    /// Joins through `seed`: dials all of its addresses and waits for the results. [`Seed`] lists
+    /// the formats.
     ///
-    /// An address that does not answer is given up after three seconds, and one that stops
-    /// answering after eight. Both times start after the look-up. If the peer names a sibling on
-    /// its host, the sibling is dialled next and gets the same time.
+    /// An address times out after three seconds if it does not answer, or after eight if it stops
+    /// answering. Both timeouts start after the lookup. If the peer redirects to a sibling on its
+    /// host, the sibling is dialled next, with the same timeouts.
     ///
     /// Not cancel safe: the node may join anyway.
     ///
     /// # Errors
-    /// [`ConnectError`] if no member was joined.
+    /// [`ConnectError`] if no address led to a member.
     pub async fn connect(&self, seed: &str) -> Result<ConnectReport, ConnectError> {
         let parsed: Seed = seed.parse()?;
         let contacts = self
@@ -237,12 +248,15 @@ impl Cluster {
         if report.joined() { Ok(report) } else { Err(ConnectError::NotJoined(report)) }
     }
 
-    /// Leaves the cluster and stops the node, within about one second. Peers report `Left`, not `Down`. When this returns,
-    /// the port is free. If the node is stuck, the call logs a warning and returns after 2 s.
+    /// Leaves the cluster gracefully and stops the node, within about one second.
     ///
-    /// From the start of the leave, the node is missing from its own members and instances, so it owns no keys.
+    /// Peers report `Left`, not `Down`. The port is released when the call returns. If the node is
+    /// stuck, the call logs a warning and returns after 2 s.
     ///
-    /// Not cancel safe: a leave that has begun goes on, as long as a handle exists.
+    /// As soon as the leave begins, the node drops out of its own member and instance lists, so it
+    /// owns no keys.
+    ///
+    /// Not cancel safe: once begun, the leave continues as long as a handle exists.
     pub async fn leave(&self) {
         let leave = async {
             // If it has stopped already, its sockets may still be open for a moment.
@@ -252,8 +266,10 @@ impl Cluster {
         self.wait_for_end(leave).await;
     }
 
-    /// Stops the node without a leave, as if its process had ended. Peers report `Down`. When this returns, the port is
-    /// free, and the node is missing from its own members and instances.
+    /// Stops the node without leaving, as if its process had crashed. Peers report `Down`.
+    ///
+    /// When the call returns, the port is released and the node has dropped out of its own member
+    /// and instance lists.
     ///
     /// Not cancel safe: the node may stop anyway.
     pub async fn stop(&self) {
@@ -272,7 +288,7 @@ impl Cluster {
             let now = platform.now();
             // The clock of a turmoil host stands still once its software has returned.
             if now - begun >= STOP_TIMEOUT || now == checked {
-                return tracing::warn!("the node does not stop, and may still have its port");
+                return tracing::warn!("the node did not stop in time and may still hold its port");
             }
             checked = now;
         }
@@ -305,16 +321,18 @@ impl Cluster {
         status.await.map_err(|_| Stopped)
     }
 
-    /// Looks all seeds up now, without waiting for the next scheduled look-up.
+    /// Re-resolves all seeds now, without waiting for the next scheduled lookup.
     #[doc(hidden)]
     pub async fn refresh_seeds(&self) -> Result<(), Stopped> {
         self.request(Request::RefreshSeeds).await
     }
 
-    /// Tells all members that this one, which is down, will not return. Users see it as left from then on, and nodes still try to reach it until `forget_after`. Returns false if it is
-    /// not down. If it returns in spite of that, it joins as usual.
+    /// Removes a failed member, cluster-wide. Returns false if the member is not down.
     ///
-    /// Not cancel safe: the members may be told anyway.
+    /// The member is listed as left from then on. Nodes still try to reconnect to it until
+    /// `forget_after` expires, and if it does return, it joins as usual.
+    ///
+    /// Not cancel safe: the removal may be broadcast anyway.
     ///
     /// # Errors
     /// [`Stopped`] if the node has stopped.
@@ -328,17 +346,17 @@ impl Cluster {
         Ok(true)
     }
 
-    /// Names other addresses to the members from now on, as [`Builder::advertise`](crate::Builder::advertise) does at the
-    /// start.
+    /// Changes the advertised addresses at run time. See
+    /// [`Builder::advertise`](crate::Builder::advertise).
     #[doc(hidden)]
     pub async fn set_advertised(&self, addrs: Vec<SocketAddr>) -> Result<(), Stopped> {
         self.request(Request::Advertise(addrs)).await
     }
 
-    /// Replaces all seeds and seed sources, and looks the new ones up.
+    /// Replaces all seeds and seed sources, and resolves the new seeds.
     ///
     /// # Errors
-    /// [`ConnectError`] if a seed is not valid. Nothing has changed then.
+    /// [`ConnectError`] if a seed is invalid. The old seeds stay in place.
     #[doc(hidden)]
     pub async fn set_seeds(&self, seeds: &[String]) -> Result<(), ConnectError> {
         let sources = dns_sources(seeds, &self.0.fixed.resolver)?;
@@ -346,8 +364,10 @@ impl Cluster {
         Ok(self.request(Request::SetSeeds(Arc::new(seeds))).await?)
     }
 
-    /// Drops all datagrams from and to these addresses, for experiments with partitions. Replaces
-    /// the previous list. At most 1,024 addresses. Block on both sides: some Pings come from another port.
+    /// Drops all datagrams from and to these addresses, to simulate a partition.
+    ///
+    /// Replaces the previous list, and takes at most 1,024 addresses. Block on both sides, because
+    /// some pings come from a different port.
     #[doc(hidden)]
     pub async fn block(&self, addrs: Vec<SocketAddr>) -> Result<(), Stopped> {
         self.request(Request::Block(addrs)).await

@@ -14,55 +14,61 @@ use crate::driver::Request;
 const BUSY_TIMEOUT: Duration = Duration::from_secs(15);
 const BUSY_RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Why a key was not changed. No member has changed anything.
+/// An error from a key operation. No member has changed its keys.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum KeyError {
-    /// This key was revoked. The members never accept it again.
-    #[error("key {0} was revoked: make another cookie")]
+    /// The key was revoked and cannot be added again.
+    #[error("key {0} was revoked: generate a new cookie")]
     Revoked(KeyId),
     /// No member accepts a key with this id.
     #[error(
         "no member accepts key {0}: it may have been revoked; `chisme keys` lists the keys in use"
     )]
     Unknown(KeyId),
-    /// A member still seals with this key, so the others would not understand it any more.
-    #[error("{by} still seals with key {key}: use another key first")]
+    /// A member still seals with this key, so revoking it would isolate that member.
+    #[error("{by} still sends with key {key}: switch to another key first")]
     Seals {
         /// The key.
         key: KeyId,
         /// The member.
         by: NodeName,
     },
-    /// Other changes of keys still run.
-    #[error("other changes of keys still run: try again in a few seconds")]
+    /// Other key changes are still in progress.
+    #[error("other key changes are in progress: try again in a few seconds")]
     Busy,
     /// The node has stopped.
     #[error(transparent)]
     Stopped(#[from] Stopped),
 }
 
-/// The cookie of a node, and the keys of its cluster. See [`Cluster::keys`].
+/// Manages this node's cookie and the cluster's keys. Returned by [`Cluster::keys`].
+///
+/// Each key is derived from a cookie. A node *seals* (authenticates, and optionally encrypts)
+/// outgoing datagrams with one key, and *accepts* incoming datagrams sealed with any of its keys.
 ///
 /// To rotate the cookie of a running cluster, call [`add`](Self::add) until each member has the key, then
 /// [`use_key`](Self::use_key), and then [`use_only`](Self::use_only). `chisme keys rotate` does the same.
 ///
-/// If a change of all members is cancelled, some of them may have made it. Call the method again to finish it.
+/// If a cluster-wide change is cancelled, some members may already have applied it. Call the method
+/// again to finish it.
 #[derive(Clone, Copy, Debug)]
 pub struct Keys<'a>(&'a Cluster);
 
 impl Cluster {
-    /// Returns the keys, for example to rotate the cookie without downtime.
+    /// Returns the key management API, for example for zero-downtime key rotation.
     pub const fn keys(&self) -> Keys<'_> {
         Keys(self)
     }
 }
 
 impl Keys<'_> {
-    /// Seals datagrams with `cookie` from now on, and also accepts the cookies in `accepted`.
-    /// Earlier cookies of this node stay accepted, because peers may still use them, until
-    /// [`revoke`](Self::revoke) is called. The node accepts up to eight cookies besides the one that
-    /// it seals with. Cancel safe.
+    /// Makes this node seal with `cookie`, and also accept the cookies in `accepted`.
+    ///
+    /// Previous cookies stay accepted until [`revoke`](Self::revoke) is called, because peers may
+    /// still use them. The node accepts up to eight cookies besides the one it seals with.
+    ///
+    /// Cancel safe.
     pub async fn set_cookie(self, cookie: Cookie, accepted: Vec<Cookie>) -> Result<(), Stopped> {
         let cluster = self.0.fixed().cluster.clone();
         let keys =
@@ -70,15 +76,16 @@ impl Keys<'_> {
         self.0.request(Request::SetKeys(Box::new(keys))).await
     }
 
-    /// Also accepts datagrams that are sealed with `cookie`. Other members are not told. Cancel safe.
+    /// Makes this node also accept datagrams sealed with `cookie`. Other members are unaffected.
+    /// Cancel safe.
     pub async fn accept_cookie(self, cookie: Cookie) -> Result<(), Stopped> {
         let cluster = self.0.fixed().cluster.clone();
         let keys = self.0.fixed().platform.unblock(move || key_ring(&cookie, &[], &cluster)).await;
         self.0.request(Request::AcceptKey(Box::new(keys))).await
     }
 
-    /// Changes the encryption setting of this node. [`Encryption`] has the order in which a running cluster can change.
-    /// Cancel safe.
+    /// Changes this node's encryption setting. [`Encryption`] describes the rollout order for a
+    /// running cluster. Cancel safe.
     pub async fn set_encryption(self, encryption: Encryption) -> Result<(), Stopped> {
         self.0.request(Request::Encrypt(encryption)).await
     }
@@ -89,13 +96,15 @@ impl Keys<'_> {
         self.0.fixed().platform.unblock(move || key_ring(&cookie, &[], &cluster).id()).await
     }
 
-    /// Returns the keys of all members. It waits up to 5 seconds for members that do not answer. Cancel safe.
+    /// Lists each member's keys. Waits up to 5 seconds for unresponsive members. Cancel safe.
     pub async fn list(self) -> Result<Vec<MemberKeys>, KeyError> {
         self.change_keys(KeyChange::None).await
     }
 
-    /// Makes all members accept the key of a new cookie, and returns its id and the keys of all members. The cookie travels
-    /// encrypted with the present key.
+    /// Distributes a new cookie, so that all members accept its key. Returns the key id and each
+    /// member's keys.
+    ///
+    /// The cookie is encrypted in transit with the current key.
     ///
     /// Not cancel safe.
     ///
@@ -112,8 +121,8 @@ impl Keys<'_> {
         Ok((id, members))
     }
 
-    /// Makes all members accept this key, and returns the keys of all members. Use it for those that
-    /// [`add`](Self::add) has not reached.
+    /// Distributes an existing key, and returns each member's keys. Use it to retry for members
+    /// that [`add`](Self::add) did not reach.
     ///
     /// Not cancel safe.
     ///
@@ -124,25 +133,29 @@ impl Keys<'_> {
         self.change_keys(KeyChange::Share(key)).await
     }
 
-    /// Makes all members seal with this key, and returns the keys of all members. Before that, each member must accept the
-    /// key, or it does not understand the others for a moment.
+    /// Makes all members seal with this key, and returns each member's keys.
+    ///
+    /// Every member must accept the key first. A member that does not will briefly reject its
+    /// peers' datagrams.
     ///
     /// Not cancel safe.
     ///
     /// # Errors
-    /// [`KeyError`] if this node does not accept the key, or if another change runs.
+    /// [`KeyError`] if this node does not accept the key, or if another key change is in progress.
     pub async fn use_key(self, key: KeyId) -> Result<Vec<MemberKeys>, KeyError> {
         self.expect_accepted(key).await?;
         self.change_keys(KeyChange::Seal(key)).await
     }
 
-    /// Like [`use_key`](Self::use_key), and then makes all members reject every other key. Members that are down follow when
-    /// they come back, if they already accept the key. If a member seals with another key even so, because another change runs, no key is rejected.
+    /// Like [`use_key`](Self::use_key), but then revokes every other key on all members.
+    ///
+    /// Down members catch up when they return, if they already accept the key. If a concurrent
+    /// change leaves a member sealing with a different key, no key is revoked.
     ///
     /// Not cancel safe.
     ///
     /// # Errors
-    /// [`KeyError`] if this node does not accept the key, or if another change runs.
+    /// [`KeyError`] if this node does not accept the key, or if another key change is in progress.
     pub async fn use_only(self, key: KeyId) -> Result<Vec<MemberKeys>, KeyError> {
         let members = self.use_key(key).await?;
         for member in &members {
@@ -155,8 +168,10 @@ impl Keys<'_> {
         self.change_keys(KeyChange::Only(key)).await
     }
 
-    /// Makes all members reject datagrams that are sealed with this key, and returns the keys of all members. Use it when
-    /// all members seal with another key. Members that are down follow when they come back.
+    /// Revokes a key on all members, and returns each member's keys.
+    ///
+    /// Members then reject datagrams sealed with the key, so switch all members to another key
+    /// first. Down members catch up when they return.
     ///
     /// Not cancel safe.
     ///

@@ -1,4 +1,4 @@
-//! Publishes messages to all members, and subscribes to topics.
+//! Publish/subscribe: broadcasts messages to all members, by topic.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -21,15 +21,20 @@ pub(super) const MAX_IN_FLIGHT: usize = 64;
 /// How long a message waits for its turn.
 const TURN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Messages to all members.
+/// Broadcast messages (publish/subscribe).
 impl Cluster {
-    /// Sends a message to the readers of a topic on all members, this one included. Returns when two other members have it,
-    /// or one after a second, so that it survives this process. Every reader then gets the message, or [`Received::Missed`].
+    /// Publishes a message to the subscribers of a topic on all members, including this node.
     ///
-    /// While the node is [joining](crate::NodeState::Joining), the call waits for up to 5 s. A node that is the
-    /// [first](crate::NodeState::First), or whose peers have all ended, delivers to its own readers and returns at once.
+    /// Returns when two other members have confirmed the message, or one member after a second, so
+    /// that the message outlives this process. Subscribers then receive the message or
+    /// [`Received::Missed`]. The book's page "Guarantees" has the exact conditions.
     ///
-    /// A message may have 16 KiB with its topic. It is not stored: work that must be done belongs in a queue.
+    /// While the node is [joining](crate::NodeState::Joining), the call waits for up to 5 s. If
+    /// this is the [first](crate::NodeState::First) node, or all its peers have exited, it delivers
+    /// to local subscribers and returns immediately.
+    ///
+    /// A message is limited to 16 KiB, including its topic. Messages are not persisted: use a queue
+    /// for work that must not be lost.
     ///
     /// Not cancel safe: the message may be delivered anyway.
     ///
@@ -41,9 +46,10 @@ impl Cluster {
     /// ```
     ///
     /// # Errors
-    /// [`PublishError`] if the message is too long, if the node has not joined or is cut off, or if no member has confirmed
-    /// the message within 5 s. Only in the last case [some readers may get it](PublishError::may_have_been_delivered).
-    /// While 64 messages are in flight, the next one waits for up to 5 s.
+    /// [`PublishError`] if the message is too long, if the node has not joined or is isolated, or
+    /// if no member confirms the message within 5 s. Only in the last case [may some subscribers
+    /// still receive it](PublishError::may_have_been_delivered). While 64 messages are in flight, a
+    /// further call waits for up to 5 s.
     pub async fn publish(&self, topic: &str, data: impl Into<Vec<u8>>) -> Result<(), PublishError> {
         let data = data.into();
         let turn = timeout(TURN_TIMEOUT, self.channels().publishing.acquire()).await;
@@ -55,10 +61,11 @@ impl Cluster {
         result.await.unwrap_or(Err(PublishError::NotConfirmed))
     }
 
-    /// Returns the messages of a topic from now on.
+    /// Subscribes to a topic. The stream yields messages published from now on.
     ///
-    /// The reader gets [`Received::Missed`] whenever its node cannot show that it has every message, and if it is 1,024
-    /// messages behind. Clear a cache then. While a partition lasts, the cache may be stale; `Missed` comes again when the
+    /// The subscriber receives [`Received::Missed`] whenever the node cannot rule out a lost
+    /// message, or the subscriber lags 1,024 messages behind. If you maintain a cache, clear it
+    /// then. During a partition the cache may be stale; `Missed` is delivered again when the
     /// partition heals.
     ///
     /// ```no_run
@@ -80,13 +87,13 @@ impl Cluster {
         Messages::new(self.channels().subscriptions.subscribe(Some(topic)))
     }
 
-    /// Returns the messages of all topics from now on.
+    /// Subscribes to all topics.
     pub fn subscribe_all(&self) -> Messages {
         Messages::new(self.channels().subscriptions.subscribe(None))
     }
 }
 
-/// A stream of messages. The messages of one sender come in order.
+/// A stream of messages. Messages from the same sender arrive in order.
 #[derive(Debug)]
 pub struct Messages(StreamAdapter<Arc<Reader>, Received>);
 
@@ -100,8 +107,8 @@ impl Messages {
         }))
     }
 
-    /// Returns the next message, or a notice that some may be missing. None after the node has stopped or its last handle was
-    /// dropped.
+    /// Returns the next message, or a notice that messages may have been missed. Returns `None`
+    /// after the node has stopped or its last handle was dropped.
     ///
     /// Cancel safe.
     pub async fn next(&mut self) -> Option<Received> {

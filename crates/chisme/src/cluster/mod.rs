@@ -1,4 +1,4 @@
-//! The API for services: the builder, the handle, and one file for each group of its methods.
+//! The public API: the builder, the `Cluster` handle, and one file per group of methods.
 
 pub(crate) mod builder;
 mod cookie_cache;

@@ -9,12 +9,12 @@ use super::handle::{Cluster, Stopped};
 use crate::driver::Request;
 use crate::driver::service_owners::GuardId;
 
-/// Why a change of tags or services failed. Nothing has changed then.
+/// An error from changing tags or services. The change was not applied.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ChangeError {
-    /// The service is not registered or already is, or the change exceeds a limit. The text says
-    /// which.
+    /// The service is not registered or is already registered, or the change exceeds a limit. The
+    /// message has the details.
     #[error(transparent)]
     Record(#[from] RecordError),
     /// The node has stopped.
@@ -22,9 +22,10 @@ pub enum ChangeError {
     Stopped(#[from] Stopped),
 }
 
-/// Access to the tags and services of this node. A change is visible in this node's own snapshot
-/// when the call returns, and on the other nodes within about a second. Changes within 50 ms are
-/// sent together. All tags and services of a node may take 16 KiB
+/// This node's record: its tags and services.
+///
+/// A change is visible in the local snapshot when the call returns, and on other nodes within about
+/// a second. Changes within 50 ms are batched. A record is limited to 16 KiB
 /// ([`MAX_RECORD_BYTES`](crate::MAX_RECORD_BYTES)).
 impl Cluster {
     /// Returns the tags and services of this node.
@@ -32,10 +33,10 @@ impl Cluster {
         Arc::clone(&self.snapshot().local().record)
     }
 
-    /// Applies any change to the tags and services of this node.
+    /// Applies an arbitrary edit to this node's tags and services.
     ///
     /// # Errors
-    /// [`ChangeError`] if the change is not valid. Nothing has changed then.
+    /// [`ChangeError`] if the edit is invalid. The record is left unchanged.
     #[doc(hidden)]
     pub async fn edit_record(&self, edit: RecordEdit) -> Result<(), ChangeError> {
         self.edit_as(None, edit).await

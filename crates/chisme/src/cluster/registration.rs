@@ -11,10 +11,13 @@ use super::record::ChangeError;
 use crate::driver::Request;
 use crate::driver::service_owners::GuardId;
 
-/// The services of this node. A service is named by its [id](Service::id), which is its name by default.
+/// Service registration. A service is identified by its [id](Service::id), which defaults to its
+/// name.
 impl Cluster {
-    /// Registers a service until the returned guard is dropped. If the future is dropped, the service is
-    /// deregistered again, but peers may have seen it: not cancel safe.
+    /// Registers a service until the returned guard is dropped.
+    ///
+    /// Not cancel safe: dropping the future deregisters the service, but peers may already have
+    /// seen it.
     ///
     /// ```no_run
     /// # async fn run(cluster: chisme::Cluster) -> Result<(), chisme::ChangeError> {
@@ -43,38 +46,38 @@ impl Cluster {
     /// Not cancel safe: the change may be made anyway.
     ///
     /// # Errors
-    /// [`ChangeError`] if it is not registered.
+    /// [`ChangeError`] if the service is not registered.
     pub async fn set_status(&self, id: &str, status: ServiceStatus) -> Result<(), ChangeError> {
         self.edit_record(RecordEdit::SetStatus { name: id.to_owned(), status }).await
     }
 
-    /// Sets the status of a service to draining: it gets no new work and finishes what it has.
+    /// Marks a service as draining: it receives no new work, and can finish the work in progress.
     ///
     /// Not cancel safe: the change may be made anyway.
     ///
     /// # Errors
-    /// [`ChangeError`] if it is not registered.
+    /// [`ChangeError`] if the service is not registered.
     pub async fn drain(&self, id: &str) -> Result<(), ChangeError> {
         self.set_status(id, ServiceStatus::Draining).await
     }
 
-    /// Deregisters a service of this node. It also works if another part of the program holds its
-    /// [`Registration`].
+    /// Deregisters a local service, even if another part of the program holds its [`Registration`].
     ///
     /// Not cancel safe: the change may be made anyway.
     ///
     /// # Errors
-    /// [`ChangeError`] if it is not registered.
+    /// [`ChangeError`] if the service is not registered.
     pub async fn deregister(&self, id: &str) -> Result<(), ChangeError> {
         self.edit_record(RecordEdit::Deregister(id.to_owned())).await
     }
 }
 
-/// A service that this node offers. Dropping it deregisters the service. The drop has no effect if
-/// the service was already deregistered or replaced, even if a new service has the same name by
-/// then.
+/// A guard for a registered service. Dropping it deregisters the service.
 ///
-/// It does not keep the node running; a [`Cluster`] handle does.
+/// The drop has no effect if the service was already deregistered or replaced, even if a new
+/// service now has the same name.
+///
+/// The guard does not keep the node running; a [`Cluster`] handle does.
 #[derive(Debug)]
 #[must_use = "the service is deregistered when this is dropped"]
 pub struct Registration {
@@ -105,7 +108,7 @@ impl Registration {
         self.edit(RecordEdit::SetStatus { name: self.id.clone(), status }).await
     }
 
-    /// Replaces the service by one with other details, such as metadata or weight. It keeps its id.
+    /// Updates the service's details, such as its metadata or weight. The id stays the same.
     ///
     /// Not cancel safe: the change may be made anyway.
     ///
@@ -129,7 +132,7 @@ impl Registration {
         Ok(result.await.map_err(|_| Stopped)??)
     }
 
-    /// Sets the status to draining: the service gets no new work and finishes what it has.
+    /// Marks the service as draining: it receives no new work, and can finish the work in progress.
     ///
     /// Not cancel safe: the change may be made anyway.
     ///

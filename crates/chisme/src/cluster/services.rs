@@ -1,4 +1,4 @@
-//! The services of all members, read from this node's own view without any network traffic.
+//! Service discovery: looks up and watches instances in the local view, without network traffic.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -13,11 +13,12 @@ use crate::view::latest;
 use crate::view::snapshot::Published;
 use crate::{Cluster, Instance};
 
-/// Access to the services of all members. When a member goes down or leaves, its services disappear
-/// too.
+/// Service discovery. When a member goes down or leaves, its services disappear too.
 impl Cluster {
-    /// Returns the running instances of a service: first that of this node, then the others in
-    /// random order. Those [in doubt](Instance::is_in_doubt) come last. It never waits.
+    /// Returns the running instances of a service, without blocking.
+    ///
+    /// The local instance comes first, then the others in random order. Instances [in
+    /// doubt](Instance::is_in_doubt) (suspect, or not known to be reachable) come last.
     ///
     /// ```no_run
     /// # fn run(cluster: &chisme::Cluster) {
@@ -31,7 +32,7 @@ impl Cluster {
         in_random_order(instances, &mut *self.channels().clock.context.rng())
     }
 
-    /// Returns all services that members offer, in any status. It never waits.
+    /// Returns all registered services in the cluster, in any status. Does not block.
     pub fn services(&self) -> BTreeMap<String, Vec<Instance>> {
         self.snapshot().services()
     }
@@ -50,22 +51,23 @@ fn in_random_order(mut instances: Vec<Instance>, rng: &mut impl Rng) -> Vec<Inst
     instances
 }
 
-/// One change of the running instances of a service. If a process restarts, the old instance is removed and the new one
-/// is added.
+/// A change to the running instances of a service. A process restart removes the old instance and
+/// adds a new one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ServiceChange {
-    /// There is a new instance.
+    /// An instance was added.
     Added(Instance),
-    /// The service, the tags or the addresses of the member have changed, or whether it is suspected, busy or reachable.
+    /// The service changed, or its member's tags, addresses, or suspect, busy or reachability
+    /// state.
     Changed(Instance),
-    /// The instance does not run any more, or its member is not up.
+    /// The instance is no longer running, or its member is no longer up.
     Removed(Instance),
 }
 
 /// Reports the running instances of a service whenever they change. It does not keep the node
 /// running.
 ///
-/// It is a `Stream` of whole lists, too.
+/// It also implements `Stream`, and yields the full instance list.
 #[derive(Debug)]
 pub struct ServiceWatch(StreamAdapter<Watched, Update>);
 
@@ -100,20 +102,25 @@ impl ServiceWatch {
         Self(StreamAdapter::new(watched, |watched| Box::pin(watched.next())))
     }
 
-    /// Returns the running instances: the first call at once, later calls as soon as they have
-    /// changed. If they change several times between two calls, only the last state is returned.
-    /// None if the node has stopped.
+    /// Returns the running instances: immediately on the first call, and after the next change on
+    /// later calls.
     ///
-    /// A suspicion is a change, too. If you move data after changes, use [`next_changes`](Self::next_changes), or skip
-    /// instances that [are in doubt](Instance::is_in_doubt): they may not answer.
+    /// Changes between two calls are coalesced. Returns `None` if the node has stopped.
     ///
-    /// The instance on this node comes first, then the others by name, those in doubt last. Cancel safe.
+    /// A suspicion also counts as a change. If you move data after changes, use
+    /// [`next_changes`](Self::next_changes), or skip instances that [are in
+    /// doubt](Instance::is_in_doubt), because they may not respond.
+    ///
+    /// The local instance comes first, then the others by name, with instances in doubt last.
+    /// Cancel safe.
     pub async fn next(&mut self) -> Option<Vec<Instance>> {
         self.0.next().await.map(|(_, now)| now)
     }
 
-    /// Returns what has changed since the last call of this or of [`next`](Self::next). The first call returns all
-    /// running instances as added, which may be none. None if the node has stopped. Cancel safe.
+    /// Returns the changes since the last call to this method or to [`next`](Self::next).
+    ///
+    /// The first call reports each running instance as added, and may return an empty list. Returns
+    /// `None` if the node has stopped. Cancel safe.
     pub async fn next_changes(&mut self) -> Option<Vec<ServiceChange>> {
         self.0.next().await.map(|(before, now)| changes(&before, now))
     }

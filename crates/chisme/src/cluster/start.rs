@@ -34,14 +34,15 @@ type Opened = (Channels, FixedSettings);
 impl Builder {
     /// Starts the node. Returns as soon as its sockets are open, without waiting for the seeds.
     ///
-    /// The node runs on a thread of its own, so no task of the service can hold it up. Its seed sources run there, too, and
-    /// must not block. The methods of [`Cluster`] need a tokio runtime with time enabled. In a test with paused time, use
-    /// [`run_on`](Self::run_on).
+    /// The node runs on a dedicated thread, so your tasks cannot stall it. Seed sources run on that
+    /// thread too, and must not block. The methods of [`Cluster`] need a tokio runtime with time
+    /// enabled. In a test with paused time, use [`run_on`](Self::run_on).
     ///
     /// Not cancel safe: a node that has already started stops again and frees its port, but peers may have seen it.
     ///
     /// # Errors
-    /// [`StartError`] if a setting is wrong. Nothing was started then.
+    /// [`StartError`] if a setting is invalid or an address cannot be bound. Nothing is left
+    /// running.
     pub async fn start(self) -> Result<Cluster, StartError> {
         let platform = Arc::clone(&self.platform);
         // First of all: a process that starts later may stretch its cookie sooner, and must not count as older.
@@ -58,7 +59,7 @@ impl Builder {
         let thread = platform.spawn(node, Box::new(on_end)).map_err(StartError::System)?;
         let task = NodeTask { stop, sockets, _thread: thread };
         let Ok(opened) = opened.await else {
-            return Err(StartError::System(io::Error::other("its event loop has ended")));
+            return Err(StartError::System(io::Error::other("its event loop has exited")));
         };
         let (channels, fixed) = opened?;
         Ok(Cluster::new(channels, fixed, task))
@@ -98,7 +99,7 @@ impl Builder {
         let is_reachable = endpoints.iter().any(|addr| is_allowed(addr.ip(), &allowed));
         if !is_guess && !is_reachable {
             tracing::warn!(
-                "this node allows only networks without its own address {endpoints}: nodes with the same networks ignore it"
+                "the allowed networks exclude this node's own address {endpoints}, so peers with the same setting ignore it: allow its network, or advertise an allowed address"
             );
         }
         config.endpoint_is_guess = is_guess;

@@ -1,4 +1,4 @@
-//! Makes a [`Stream`](futures_core::Stream) of a state with an async function.
+//! Builds a [`Stream`](futures_core::Stream) from a state and an async step function.
 
 use std::fmt;
 use std::future::Future;

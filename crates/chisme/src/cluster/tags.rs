@@ -14,7 +14,7 @@ impl Cluster {
     /// Not cancel safe: the change may be made anyway.
     ///
     /// # Errors
-    /// [`ChangeError`] if the change is not valid. Nothing has changed then.
+    /// [`ChangeError`] if the change is invalid. The tags are left unchanged.
     pub async fn set_tags<K: Into<String>, V: Into<String>>(
         &self,
         tags: impl IntoIterator<Item = (K, V)>,
@@ -22,7 +22,7 @@ impl Cluster {
         self.edit_record(RecordEdit::SetTags(owned(tags))).await
     }
 
-    /// Adds these tags, or changes their values. Other tags stay.
+    /// Adds or overwrites these tags, and keeps the other tags.
     ///
     /// ```no_run
     /// # async fn run(cluster: chisme::Cluster) -> Result<(), chisme::ChangeError> {
@@ -34,7 +34,7 @@ impl Cluster {
     /// Not cancel safe: the change may be made anyway.
     ///
     /// # Errors
-    /// [`ChangeError`] if the change is not valid. Nothing has changed then.
+    /// [`ChangeError`] if the change is invalid. The tags are left unchanged.
     pub async fn merge_tags<K: Into<String>, V: Into<String>>(
         &self,
         tags: impl IntoIterator<Item = (K, V)>,

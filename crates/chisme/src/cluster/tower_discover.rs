@@ -1,4 +1,5 @@
-//! Follows a service as a `tower::discover` stream, for balancers such as `tower::balance`.
+//! Exposes a service's instances as a `tower::discover` stream, for load balancers such as
+//! `tower::balance`.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
@@ -11,7 +12,7 @@ use tower::discover::Change;
 
 use crate::{Cluster, Instance, ServiceWatch};
 
-/// The instances of a service as endpoints: see [`Cluster::discover`].
+/// A stream of tower endpoints for the instances of a service. Returned by [`Cluster::discover`].
 #[derive(Debug)]
 pub struct Discovery<S, F> {
     watch: ServiceWatch,
@@ -27,11 +28,14 @@ type Key = (NodeName, String);
 type Place = (Session, Option<String>);
 
 impl Cluster {
-    /// Follows the running instances of a service. `connect` makes an endpoint of each instance, for example a client
-    /// that connects at its first request. An endpoint is replaced only if the process of its instance
-    /// restarts, or its address changes. It must connect again by itself after an error.
+    /// Tracks the running instances of a service as tower endpoints.
     ///
-    /// While an instance is [in doubt](Instance::is_in_doubt), it has no endpoint, unless there are no others.
+    /// `connect` creates the endpoint for an instance, for example a client that connects lazily.
+    /// An endpoint is replaced only when the instance's process restarts or its address changes, so
+    /// the endpoint must reconnect by itself after an error.
+    ///
+    /// An instance [in doubt](Instance::is_in_doubt) has no endpoint, unless every instance is in
+    /// doubt.
     pub fn discover<S, F: FnMut(&Instance) -> S>(
         &self,
         service: &str,

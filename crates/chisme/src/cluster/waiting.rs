@@ -1,4 +1,4 @@
-//! Waits until members or services are there.
+//! Waits for members or services to become available.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use chisme_view::Snapshot;
 
 use super::handle::{Cluster, Stopped};
 
-/// Why [`Cluster::wait_for_members`] or [`Cluster::wait_for_services`] failed.
+/// An error from [`Cluster::wait_for_members`] or [`Cluster::wait_for_services`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum WaitError {
@@ -34,9 +34,9 @@ pub enum WaitError {
     Stopped(#[from] Stopped),
 }
 
-/// Waiting for the cluster, for example at the start of a service.
+/// Waiting for members and services, for example at startup.
 impl Cluster {
-    /// Waits until `n` members are up, including this node, and returns the view that has them. Cancel safe.
+    /// Waits until `n` members are up, including this node, and returns that snapshot. Cancel safe.
     ///
     /// # Errors
     /// [`WaitError`] after `timeout`, or if the node has stopped.
@@ -55,8 +55,8 @@ impl Cluster {
         }
     }
 
-    /// Waits until each of these services has a running instance, and returns the view that has them. One on this node
-    /// counts, too. Cancel safe.
+    /// Waits until each of these services has a running instance, and returns that snapshot. Local
+    /// instances count too. Cancel safe.
     ///
     /// # Errors
     /// [`WaitError`] after `timeout`, with the missing services, or if the node has stopped.

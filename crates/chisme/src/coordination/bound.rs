@@ -1,10 +1,11 @@
-//! The upper bound for the number of participants: the candidates for a job, or the members that own the keys of a service.
+//! The upper bound on the number of participants (leader candidates or key owners), which sets the
+//! quorum size.
 
 use std::collections::BTreeSet;
 
 use crate::{ChangeError, Instance, Service, Snapshot};
 
-/// The greatest bound. Each participant pings half of the others.
+/// The largest allowed bound. Each participant pings half of the others.
 pub const MAX_PARTICIPANTS: usize = 256;
 
 /// The metadata key of the bound that a participant was started with.
@@ -13,44 +14,47 @@ pub(super) const BOUND_KEY: &str = "max_participants";
 /// The metadata key of the number that a participant counts a majority of, which may exceed its bound.
 pub(super) const COUNTED_KEY: &str = "counted";
 
-/// Why a node cannot take part in an election or own keys.
+/// An error from [`Cluster::lead`](crate::Cluster::lead) or
+/// [`Cluster::own_keys`](crate::Cluster::own_keys).
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CoordinationError {
     /// The upper bound is 0, or more than [`MAX_PARTICIPANTS`].
     #[error("invalid bound {0}: expected a number from 1 to {MAX_PARTICIPANTS}")]
     Bound(usize),
-    /// The name is invalid, this node takes part already, or it has stopped.
+    /// The name is invalid, or this node already participates or has stopped.
     #[error(transparent)]
     Change(#[from] ChangeError),
 }
 
-/// A mistake in the configuration that could allow two majorities. The largest number counts while it lasts.
+/// A misconfiguration that could allow two majorities. While it lasts, the quorum is based on the
+/// largest number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BoundConflict {
-    /// More participants run than the bound allows.
-    #[error("{running} participants run, but the bound is {bound}: raise the bound")]
+    /// More participants are running than the bound allows.
+    #[error("{running} participants are running, but the bound is {bound}: raise the bound")]
     Exceeded {
-        /// The number of members that take part.
+        /// The number of participants.
         running: usize,
         /// The largest bound that a participant has.
         bound: usize,
     },
     /// The participants were started with different bounds.
-    #[error("the participants have bounds from {smallest} to {largest}: give all the same one")]
+    #[error("the participants have bounds from {smallest} to {largest}: use the same bound")]
     Differs {
         /// The smallest bound.
         smallest: usize,
         /// The largest bound.
         largest: usize,
     },
-    /// A participant is down that had a larger bound, or was one too many. It may only be cut off, so its number still counts.
+    /// A down participant had a larger bound, or exceeded the bound. It may only be partitioned, so
+    /// its number still applies.
     #[error(
-        "the number {counted} still counts for a member that is down: forget that member if it will not return"
+        "the quorum is still based on {counted} participants because of a down member: forget that member if it will not return"
     )]
     Missing {
-        /// The number of which a majority is needed.
+        /// The number of participants on which the quorum is based.
         counted: usize,
     },
 }

@@ -1,8 +1,8 @@
-//! A candidate for the job `JOB` is the service `leader/JOB`, without a port.
+//! Represents a candidate for the job `JOB` as the service `leader/JOB`, without a port.
 //!
 //! | status | the candidate |
 //! |---|---|
-//! | starting | waits. With a ticket in its metadata, it has a place in the line |
+//! | starting | waits. With a ticket in its metadata, it has a place in the queue |
 //! | running | leads |
 //! | draining | has lost the lead, and its work has not stopped yet |
 

@@ -1,8 +1,9 @@
-//! The line of the candidates for one job. Nobody votes: each candidate reads the line from its own view.
+//! The election queue for one job. There is no voting: each candidate derives the queue from its
+//! own view.
 //!
-//! 1. A candidate takes a place at the end of the line when it gets a lease, and loses the place with the lease.
-//! 2. The first one leads, once nobody else may be doing the job.
-//! 3. If a candidate in front disappears without resigning, those behind it wait until its lease must be over.
+//! 1. A candidate joins the end of the queue when it gets a lease, and loses its place with the lease.
+//! 2. The first candidate leads, once no other node can still be running the job.
+//! 3. If a candidate in front disappears without resigning, those behind it wait until its lease must have expired.
 
 use std::time::Duration;
 

@@ -14,8 +14,9 @@ use crate::{ChangeError, Cluster, NodeName, Registration, Service, ServiceStatus
 impl Cluster {
     /// Makes this node a candidate for a job, and waits until it is the leader.
     ///
-    /// `max_candidates` is the most candidates that can run at once, including those that a rollout adds. The leader needs
-    /// answers from a majority of that number: 2 of 3, or 3 of 4 or 5. Members that are no candidates do not count.
+    /// `max_candidates` is the maximum number of candidates that can run at once, including extra
+    /// ones during a rollout. The leader needs responses from a majority of that number: 2 of 3, or
+    /// 3 of 4 or 5. Members that are not candidates do not count.
     ///
     /// ```no_run
     /// # async fn send_invoices() {}
@@ -31,16 +32,20 @@ impl Cluster {
     /// # }
     /// ```
     ///
-    /// Candidates lead in the order in which they reached a majority, at the earliest 5 s after that. So a candidate that
-    /// restarts or returns from a partition does not take the job back. [`Leader`] says what is guaranteed.
+    /// Candidates lead in the order in which they reached a majority, and no sooner than 5 s after
+    /// reaching it. So a candidate that restarts or returns from a partition does not preempt the
+    /// leader. See [`Leader`] for the guarantees.
     ///
-    /// A candidate is the service `leader/JOB`, whose only running instance is the leader. Dropping the future ends the
-    /// candidacy. It runs a task on the current runtime, so a runtime that is blocked for a second may cost the lead. While it
-    /// stays blocked and the node runs, nobody takes over.
+    /// Each candidate registers the service `leader/JOB`, whose only running instance is the
+    /// leader. Dropping the future withdraws the candidacy.
+    ///
+    /// The election runs as a task on the current runtime, so blocking the runtime for a second may
+    /// cost the leadership. While the runtime stays blocked and the node keeps running, no other
+    /// candidate takes over.
     ///
     /// # Errors
-    /// [`CoordinationError`] if `job` is no valid service name, if `max_candidates` is out of range, if this node is a
-    /// candidate for the job already, or if the node stops.
+    /// [`CoordinationError`] if `job` is not a valid service name, if `max_candidates` is out of
+    /// range, if this node is already a candidate for the job, or if the node stops.
     pub async fn lead(
         &self,
         job: &str,
@@ -61,7 +66,7 @@ impl Cluster {
         Ok(Leader { cluster: self.clone(), term, registration, _task: task })
     }
 
-    /// Returns the jobs that have candidates, sorted by name, as this node sees them. It never waits.
+    /// Returns the jobs that have candidates in this node's view, sorted by name. Does not block.
     pub fn jobs(&self) -> Vec<Job> {
         let snapshot = self.snapshot();
         let mut names = BTreeSet::new();
@@ -88,15 +93,19 @@ impl Cluster {
     }
 }
 
-/// One term of this node as the leader of a job: see [`Cluster::lead`]. Drop it when the work has stopped, and the next
-/// candidate takes over at once. It keeps the node running.
+/// A guard for one leadership term. Returned by [`Cluster::lead`].
 ///
-/// The term ends when no majority has answered for 2 s. A successor waits until this guard is dropped, or for 2.5 s after it
-/// has found this node down, or for 0.5 s after this node has left. So stop the work within half a second of
-/// [`lost`](Self::lost). Do not end a term by [`Cluster::deregister`]: the successor would not wait.
+/// Drop the guard when the work has stopped, and the next candidate takes over immediately. The
+/// guard keeps the node running.
 ///
-/// This is a hint and not a lock. A process can freeze between its check and its next write, and outlive its term. If two
-/// leaders would do harm, the store must refuse the older one by a fencing token, as in the example `singleton`.
+/// The term ends when no majority has responded for 2 s. A successor waits until this guard is
+/// dropped, or for 2.5 s after it sees this node down, or for 0.5 s after this node has left. So
+/// stop the work within half a second of [`lost`](Self::lost). Do not end a term with
+/// [`Cluster::deregister`]: the successor would not wait.
+///
+/// **Leadership is a hint, not a lock.** A process can freeze between its check and its next write,
+/// and outlive its term. If two leaders would cause harm, your store must reject the older one with
+/// a fencing token, as in the `singleton` example. See the book's page "Guarantees".
 #[derive(Debug)]
 #[must_use = "the node resigns when this is dropped"]
 pub struct Leader {
@@ -108,14 +117,14 @@ pub struct Leader {
 }
 
 impl Leader {
-    /// Returns whether this node still leads. Once it is false, it stays false. It never waits.
+    /// Returns whether this node is still the leader. Once false, it stays false. Does not block.
     pub fn is_held(&self) -> bool {
         // A node that begins to leave has no services any more.
         let is_registered = self.cluster.record().services.contains_key(self.registration.id());
         is_registered && self.term.get().is_some_and(|end| Instant::now() < end)
     }
 
-    /// Waits until this node no longer leads. Cancel safe.
+    /// Waits until this node loses the leadership. Cancel safe.
     pub async fn lost(&mut self) {
         let mut leaders = self.cluster.watch(self.registration.id());
         while let Some(end) = self.term.get_and_mark()
@@ -137,18 +146,18 @@ impl Leader {
 pub struct Job {
     /// The name that was given to [`Cluster::lead`].
     pub name: String,
-    /// The member that last said that it leads, if it is up.
+    /// The member that most recently announced itself as the leader, if it is up.
     pub leader: Option<NodeName>,
     /// The candidates that are up, in the order in which they would lead.
     pub candidates: Vec<NodeName>,
     /// How many candidates a leader needs, itself included.
     pub majority: usize,
-    /// What is wrong with the bound for the number of candidates.
+    /// The misconfiguration of `max_candidates`, if any.
     pub conflict: Option<BoundConflict>,
 }
 
 impl Job {
-    /// Returns the name of the job, if this service stands for a candidate.
+    /// Returns the job name, if this service represents a candidate.
     pub fn name_of(service: &Service) -> Option<&str> {
         service.name.strip_prefix(PREFIX)
     }

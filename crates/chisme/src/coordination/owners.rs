@@ -1,4 +1,4 @@
-//! Key ownership: divides keys among the instances of a service, while a majority of them answers.
+//! Key ownership: shards keys across the instances of a service, while a majority of them responds.
 
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
@@ -9,10 +9,11 @@ use crate::view::latest;
 use crate::{ChangeError, Cluster, Instance, Registration, Service, ServiceWatch, Stopped, select};
 
 impl Cluster {
-    /// Registers a service whose running instances divide keys among themselves, by [`select::owner`].
+    /// Registers a service and shards keys across its running instances, with [`select::owner`].
     ///
-    /// `max_instances` is the most members that can offer the service at once, including those that a rollout adds. An instance
-    /// owns keys only while a majority of that number answers it.
+    /// `max_instances` is the maximum number of members that can run the service at once, including
+    /// extra ones during a rollout. An instance owns keys only while a majority of that number
+    /// responds to it.
     ///
     /// ```no_run
     /// # async fn run(cluster: chisme::Cluster) -> Result<(), chisme::CoordinationError> {
@@ -24,7 +25,8 @@ impl Cluster {
     /// # }
     /// ```
     ///
-    /// It runs a task on the current runtime until the result is dropped, which also deregisters the service.
+    /// A task runs on the current runtime until the returned guard is dropped, which also
+    /// deregisters the service.
     ///
     /// # Errors
     /// [`CoordinationError`] if `max_instances` is out of range, or as [`register`](Self::register).
@@ -81,10 +83,12 @@ async fn publish_count(cluster: &Cluster, registration: &Registration, counted: 
     }
 }
 
-/// Tells which keys this instance owns: see [`Cluster::own_keys`]. It keeps the node running.
+/// Reports which keys this instance owns. Returned by [`Cluster::own_keys`]. Keeps the node
+/// running.
 ///
-/// An instance that starts or returns from a partition owns its keys 2 s after it has reached a majority. Meanwhile they have
-/// no owner. Two instances can own a key while their views differ.
+/// An instance that starts or returns from a partition takes over its keys 2 s after it reaches a
+/// majority. Until then, those keys have no owner. Two instances can own the same key while their
+/// views differ. See the book's page "Guarantees".
 #[derive(Debug)]
 #[must_use = "the service is deregistered when this is dropped"]
 pub struct Owners {
@@ -99,29 +103,30 @@ pub struct Owners {
 }
 
 impl Owners {
-    /// Returns whether this instance owns a key. It never waits.
+    /// Returns whether this instance owns a key. Does not block.
     pub fn owns(&self, key: impl AsRef<[u8]>) -> bool {
         let Some(owner) = self.owner(key) else { return false };
         owner.member.is_local && owner.service.id == self.registration.id()
     }
 
-    /// Returns the instance to send a request for this key to. None if this instance has no majority, or if none runs.
+    /// Returns the instance that requests for this key should go to, or `None` if this instance has
+    /// no majority or no instance is running.
     pub fn owner(&self, key: impl AsRef<[u8]>) -> Option<Instance> {
         let instances = self.cluster.snapshot().instances(&self.service);
         select::owner(&instances, key).filter(|_| self.has_majority()).cloned()
     }
 
-    /// Returns whether a majority answers this instance, and has done so for 2 s.
+    /// Returns whether a majority has been responding to this instance for at least 2 s.
     pub fn has_majority(&self) -> bool {
         self.lease.get().is_some_and(|end| Instant::now() < end)
     }
 
-    /// Returns what is wrong with the bound for the number of instances. The node also logs a warning.
+    /// Returns the misconfiguration of `max_instances`, if any. The node also logs it as a warning.
     pub fn conflict(&self) -> Option<BoundConflict> {
         bound::conflict(&bound::participants(&self.cluster.snapshot(), &self.service))
     }
 
-    /// Waits until the owner of some keys may have changed. The first call returns at once. Cancel safe.
+    /// Waits until key ownership may have changed. The first call returns immediately. Cancel safe.
     ///
     /// # Errors
     /// [`Stopped`] if the node has stopped.
@@ -140,8 +145,10 @@ impl Owners {
         }
     }
 
-    /// Gives all keys to the other instances. This instance still counts for their majority, and still knows the owners, so
-    /// it can hand its data over.
+    /// Hands all keys over to the other instances.
+    ///
+    /// This instance still counts towards their majority and still tracks the owners, so it can
+    /// transfer its data.
     ///
     /// # Errors
     /// As [`Registration::drain`].

@@ -1,7 +1,7 @@
 //! The task that owns the sockets, the timers and the state machine of a node.
 //!
-//! It reads datagrams that have arrived before it fires a due timer. Otherwise a busy node could
-//! time out a probe although the Ack is already in its socket buffer, and suspect a healthy peer.
+//! The task reads pending datagrams before it fires a due timer. Otherwise a busy node could time
+//! out a probe whose Ack is already in its socket buffer, and suspect a healthy peer.
 //!
 //! `requests` handles the calls of a `Cluster`, and `publishing` sends snapshots and events back.
 
@@ -186,7 +186,7 @@ impl Driver {
                 return self.publish();
             }
             if let Some(Addresses { endpoints, all, .. }) = self.transport.changed_addresses() {
-                tracing::info!(%endpoints, "this host has other addresses now");
+                tracing::info!(%endpoints, "this host's addresses changed");
                 self.input(Input::Command(Command::SetAddresses { endpoints, all }));
             }
             let has_events = !self.state.events.is_empty();
@@ -445,7 +445,7 @@ impl Driver {
         let Some((key, cookie)) = self.state.unsaved.take() else { return };
         let Some(save) = self.save_cookie.clone() else {
             tracing::warn!(
-                "a member has changed the cookie, and nothing saves it: this process needs it to start again"
+                "a member has changed the cookie, but Builder::save_cookie is not set: this process needs the new cookie to rejoin after a restart"
             );
             return;
         };

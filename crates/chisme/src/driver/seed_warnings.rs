@@ -1,8 +1,7 @@
-//! Logs a warning if a node has no members because no seed answers, or because its seeds have only
-//! its own addresses.
+//! Warns when a node cannot join: no seed answers, or the seeds resolve only to the node itself.
 //!
-//! A node with a wrong cookie or cluster name gets no answer, and neither does one behind a closed
-//! port. Without this warning an operator would see no sign of the mistake.
+//! A wrong cookie, a wrong cluster name and a closed port all result in silence. Without these
+//! warnings, an operator would see no sign of the mistake.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -96,8 +95,8 @@ impl SeedWarnings {
         }
         tracing::warn!(
             target: "chisme::seed", addresses = ?own, ?full_names,
-            "the seeds have only addresses of this node: no other node runs yet, or DNS and \
-             /etc/hosts do not list it"
+            "the seeds resolve only to this node: no other node is running yet, or the other nodes \
+             are missing from DNS and /etc/hosts"
         );
         self.own_due = Some(now + WARNING_INTERVAL);
     }
@@ -108,14 +107,15 @@ fn report(addresses: usize, full_names: &[String], not_ready: Option<NotReady>) 
     if let Some(NotReady::SeedIgnoresNode(seed)) = not_ready {
         return tracing::warn!(
             target: "chisme::seed", addresses, %seed, ?full_names,
-            "no seed answers, but this one accepts TCP: different cookie or cluster name, or \
-             it requires encryption, or its port is open for TCP only. Containers publish both: -p 4747:4747/udp -p 4747:4747"
+            "no seed answers, but this seed accepts TCP: different cookie or cluster name, the \
+             seed requires encryption, or its port is open for TCP only. Compare these settings \
+             and allow UDP; for a container, publish both: -p 4747:4747/udp -p 4747:4747"
         );
     }
     tracing::warn!(
         target: "chisme::seed", addresses, ?full_names,
-        "no seed answers: different cookie or cluster name, closed UDP port, or no node runs there \
-         yet"
+        "no seed answers: different cookie or cluster name, blocked UDP port, or no node is \
+         running there yet. Check the seed addresses, both nodes' settings and the firewall"
     );
 }
 

@@ -1,4 +1,5 @@
-//! The guards of this node's services. An old guard must not change a new service of the same name.
+//! Tracks which guard owns each local service, so that a stale guard cannot change a new service of
+//! the same name.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,4 +1,5 @@
-//! Notices when the addresses of this host change: through netlink on Linux, and by polling where that is not available.
+//! Detects changes to this host's addresses: through netlink on Linux, and by polling elsewhere or
+//! as a fallback.
 
 use std::time::Duration;
 

@@ -1,7 +1,8 @@
-//! Probes the host of a member. Its kernel responds even if all processes there are frozen.
+//! Probes a member's host through ICMP errors. The kernel responds even if every process on the
+//! host is frozen.
 //!
-//! The kernel answers a datagram to a closed port with an ICMP "port unreachable". A router may say the same for a dead host, so only
-//! a message from the member's own address counts.
+//! The kernel answers a datagram to a closed port with an ICMP "port unreachable". A router may
+//! send the same error for a dead host, so only an error from the member's own address counts.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};

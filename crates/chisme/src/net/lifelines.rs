@@ -1,8 +1,9 @@
-//! Lifelines: idle TCP connections between nodes, which the kernel closes at once when a process ends.
+//! Lifelines: idle TCP connections between nodes, which the kernel closes as soon as a process
+//! exits.
 //!
-//! [`chisme_proto::Node`] decides which members have one, and whether to keep one that another node opens. This
-//! node sends nothing on such a connection. It closes it if the first bytes do not come within a second, or if the node
-//! rejects them.
+//! [`chisme_proto::Node`] decides which members get a lifeline, and whether to keep an incoming
+//! one. Nothing is sent on an incoming connection. It is closed if its first bytes do not arrive
+//! within a second, or if the node rejects them.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -73,7 +74,7 @@ impl Lifelines {
                     _ = listeners.spawn(accept(listener, allowed.to_vec(), sender.clone()))
                 }
                 Err(error) => {
-                    tracing::warn!(%addr, %error, "cannot listen for TCP; peers notice a crash of this process later");
+                    tracing::warn!(%addr, %error, "cannot listen for TCP; peers will take longer to detect a crash of this process");
                 }
             }
         }

@@ -1,4 +1,4 @@
-//! Sockets and network interfaces. Nothing here knows what a datagram means.
+//! Sockets and network interfaces. This module treats datagrams as opaque bytes.
 
 pub(crate) mod address_watch;
 mod icmp;

@@ -1,4 +1,4 @@
-//! The network of the operating system.
+//! The production transport, on the operating system's sockets.
 
 use std::io;
 use std::net::SocketAddr;

@@ -1,7 +1,7 @@
 //! Chooses the source address of replies: the local address to which the peer has sent its datagrams.
 //!
-//! A host may have several addresses, and the system would choose the source of an answer by the route. A router with NAT
-//! drops such an answer, because it knows no flow from there.
+//! On a multihomed host, the operating system would choose the source address from its routing
+//! table. A NAT router drops such a reply, because it matches no known flow.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr, UdpSocket};

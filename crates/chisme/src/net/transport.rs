@@ -1,4 +1,4 @@
-//! The network as one node sees it. The operating system and the simulated networks implement it.
+//! The transport trait: a node's interface to the network, real or simulated.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};

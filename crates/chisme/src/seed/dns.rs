@@ -1,4 +1,5 @@
-//! Resolves A, AAAA and SRV records with the name servers and the search list of the system, or with chosen servers.
+//! Resolves A, AAAA and SRV records with the system's name servers and search list, or with
+//! configured name servers.
 //!
 //! Nothing is cached: each query reads the system's settings again, because a node may start before its network.
 

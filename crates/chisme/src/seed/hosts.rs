@@ -1,6 +1,7 @@
-//! Finds the addresses of a host name: asks DNS and the operating system side by side, and merges their answers.
+//! Resolves a host name: queries DNS and the system resolver in parallel, and merges the results.
 //!
-//! A look-up does not wait for its slowest query. That query goes on, and the next look-up of the name gets its addresses.
+//! A lookup does not wait for its slowest query. That query continues in the background, and the
+//! next lookup of the name uses its result.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -141,7 +142,7 @@ impl NameService for HostNames {
 
     #[cfg(not(feature = "dns"))]
     fn targets<'a>(&'a self, _: &'a str) -> BoxFuture<'a, Result<Vec<Target>, SeedError>> {
-        let why = "SRV records need the feature `dns` of the crate chisme";
+        let why = "SRV records need the `dns` feature of the chisme crate";
         Box::pin(async { Err(SeedError::Other(why.to_owned())) })
     }
 

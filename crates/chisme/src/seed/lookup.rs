@@ -1,4 +1,4 @@
-//! What all lookups share: settings, timeouts, and waiting for several at once.
+//! Shared lookup code: resolver settings, timeouts and concurrent queries.
 
 use std::fmt::Debug;
 use std::net::IpAddr;
@@ -20,18 +20,18 @@ pub(super) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// [`LOOKUP_TIMEOUT`], so that the results of the others are not lost.
 pub(super) const GATHER_TIMEOUT: Duration = Duration::from_millis(4_700);
 
-/// How host names are resolved.
+/// Settings for host name resolution.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct ResolverSettings {
-    /// The name servers to query, over UDP and TCP. If empty, the node queries those of the system, and also asks
-    /// the resolver of the operating system.
+    /// The name servers to query, over UDP and TCP. If empty, the node queries the system's name
+    /// servers and the system resolver.
     #[cfg(feature = "dns")]
     pub nameservers: Vec<SocketAddr>,
 }
 
 impl ResolverSettings {
-    /// Uses these name servers instead of those of the system.
+    /// Returns settings that use these name servers instead of the system's.
     #[cfg(feature = "dns")]
     pub fn with_nameservers(nameservers: Vec<SocketAddr>) -> Self {
         Self { nameservers }

@@ -1,7 +1,7 @@
-//! Seeds: where a node looks for first contacts. It repeats the look-up while it runs.
+//! Seeds: the addresses and DNS names through which a node joins a cluster.
 //!
-//! The node dials the addresses that the seeds return. It never removes a member because a seed no
-//! longer returns its address. This module does not depend on membership.
+//! A running node re-resolves its seeds periodically, and dials the resulting addresses. Seeds only
+//! add contacts: a member is not removed when its address disappears from a seed.
 
 #[cfg(feature = "dns")]
 mod dns;
@@ -28,7 +28,7 @@ pub use sources::{
 pub(crate) use sources::{SeedAddresses, dns_sources};
 pub use syntax::{ParseSeedError, Seed};
 
-/// Why a look-up returned no contacts. The contacts of earlier look-ups stay in use.
+/// An error from a seed lookup. Contacts from earlier lookups stay in use.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SeedError {
@@ -41,10 +41,10 @@ pub enum SeedError {
     /// The name server answered with an error (SERVFAIL, REFUSED, ...).
     #[error("the name server answered with an error: {0}")]
     ServerFailure(String),
-    /// None of its addresses is in an allowed network. This is one of them.
+    /// None of the seed's addresses is in an allowed network. Holds one of those addresses.
     #[error("{0} is outside of the networks that this node allows")]
     NotAllowed(SocketAddr),
-    /// No answer came in time.
+    /// The lookup timed out.
     #[error("no answer in time")]
     Timeout,
     /// Any other error, for example no configured name server or an unreadable file.

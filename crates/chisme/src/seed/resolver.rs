@@ -12,13 +12,13 @@ use super::lookup::{GATHER_TIMEOUT, LOOKUP_TIMEOUT, NameService, ResolverSetting
 use super::syntax::SeedKind;
 use super::{Seed, SeedError};
 
-/// Resolves seeds. Clones share one resolver. Nothing is cached, so the next look-up sees a changed
-/// record.
+/// Resolves seeds to addresses. Clones share one resolver. Nothing is cached, so the next lookup
+/// sees a changed record.
 #[derive(Clone, Debug)]
 pub struct Resolver(Arc<dyn NameService>);
 
 impl Resolver {
-    /// Returns a resolver with these settings. It reads and sends nothing before the first look-up.
+    /// Creates a resolver with these settings. It does no I/O before the first lookup.
     pub fn new(settings: ResolverSettings) -> Self {
         Self::with(Arc::new(HostNames::new(settings)))
     }
@@ -27,11 +27,11 @@ impl Resolver {
         Self(names)
     }
 
-    /// Returns all addresses that `seed` has now, within five seconds. Cancel safe.
+    /// Resolves `seed` to its current addresses, with a timeout of five seconds. Cancel safe.
     ///
     /// # Errors
-    /// [`SeedError`] distinguishes a name that does not exist, a name without addresses, an error
-    /// of the server and a timeout.
+    /// [`SeedError`] distinguishes a nonexistent name, a name without addresses, a server error and
+    /// a timeout.
     pub async fn contacts(&self, seed: &Seed) -> Result<Vec<Contact>, SeedError> {
         let lookup = self.look_up(seed);
         let mut found = tokio::time::timeout(LOOKUP_TIMEOUT, lookup)

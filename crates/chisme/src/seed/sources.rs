@@ -1,4 +1,4 @@
-//! The sources of contacts: DNS, fixed lists, files, channels and implementations of the embedder.
+//! Seed sources: DNS, static lists, files, channels and custom implementations.
 
 use std::collections::BTreeSet;
 use std::future::Future;
@@ -21,19 +21,19 @@ use super::{ParseSeedError, Resolver, Seed, SeedError};
 pub type SeedFuture<'a> =
     Pin<Box<dyn Future<Output = Result<Vec<Contact>, SeedError>> + Send + 'a>>;
 
-/// A source of first contacts.
+/// A source of seed addresses. Implement it for a custom discovery mechanism.
 ///
-/// The node asks it every 1 to 15 s while it has no members, and otherwise about once a minute. An
-/// answer that takes longer than 5 s counts as a timeout.
+/// The node polls the source every 1 to 15 s while it has no peers, and otherwise about once a
+/// minute. A lookup times out after 5 s.
 pub trait SeedSource: Send + Sync + 'static {
-    /// Returns the name that the status and the log show.
+    /// Returns the source's name, for the status and the log.
     fn name(&self) -> String;
 
-    /// Returns the addresses to dial now. The node never removes a member because its address is
-    /// missing here.
+    /// Returns the addresses to dial now. A member is not removed when its address is missing here.
     fn contacts(&self) -> SeedFuture<'_>;
 
-    /// Returns the full DNS names of the last look-up, for the status and the log. Default: none.
+    /// Returns the fully qualified DNS names of the last lookup, for the status and the log.
+    /// Default: none.
     fn full_names(&self) -> Vec<String> {
         Vec::new()
     }
@@ -53,7 +53,7 @@ impl SeedSource for StaticSeeds {
     }
 }
 
-/// The list that was last sent to a channel.
+/// A seed source that returns the latest list sent on a channel.
 #[derive(Clone, Debug)]
 pub struct ChannelSeeds(pub watch::Receiver<Vec<Contact>>);
 
@@ -67,7 +67,7 @@ impl SeedSource for ChannelSeeds {
     }
 }
 
-/// A seed text, which is resolved again for each look-up.
+/// A seed source that re-resolves one [`Seed`] on each lookup.
 #[derive(Clone, Debug)]
 pub struct DnsSeeds {
     seed: Seed,
@@ -108,8 +108,10 @@ pub(crate) fn dns_sources(
     Ok(sources)
 }
 
-/// A file with one seed per line, which is read again for each look-up. Empty lines and lines that
-/// start with `#` are skipped, and so are seeds that are invalid or cannot be resolved.
+/// A seed source that re-reads a file, with one seed per line, on each lookup.
+///
+/// Empty lines, lines that start with `#`, and seeds that are invalid or do not resolve are
+/// skipped.
 #[derive(Clone, Debug)]
 pub struct FileSeeds {
     path: PathBuf,
@@ -198,16 +200,16 @@ fn interleave(mut lists: Vec<&[Contact]>) -> Vec<Contact> {
     taken
 }
 
-/// The result of the last look-up of a source.
+/// The result of a source's last lookup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SeedOutcome {
-    /// The first look-up has not ended yet.
+    /// The first lookup has not finished yet.
     #[default]
     NotAsked,
     /// The source returned this number of contacts.
     Found(usize),
-    /// The look-up failed. Contacts of earlier look-ups stay in use.
+    /// The lookup failed. Contacts from earlier lookups stay in use.
     Failed(SeedError),
 }
 
@@ -215,15 +217,15 @@ pub enum SeedOutcome {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct SeedStatus {
-    /// Its name.
+    /// The source's name.
     pub source: String,
-    /// The DNS name with the search domain in which it was found, or else all full names that were tried.
+    /// The fully qualified DNS name that resolved, or else all names that were tried.
     pub full_names: Vec<String>,
-    /// The result of its last look-up.
+    /// The result of the last lookup.
     pub last: SeedOutcome,
-    /// When that look-up ended.
+    /// When the last lookup finished.
     pub at: Option<SystemTime>,
-    /// The contacts in use, from the last successful look-up.
+    /// The contacts in use, from the last successful lookup.
     pub contacts: Vec<SocketAddr>,
     /// When another node last answered at one of these addresses. The current time, if a member has
     /// one of them.
@@ -280,8 +282,8 @@ impl Seeds {
         self
     }
 
-    /// Asks all sources in parallel and returns all contacts. For a source that fails, it returns
-    /// the contacts of its last successful look-up. `clock` returns the time of day.
+    /// Queries all sources in parallel and returns their contacts. A source that fails contributes
+    /// the contacts from its last successful lookup. `clock` returns the wall-clock time.
     pub async fn resolve_all(&self, clock: impl Fn() -> SystemTime) -> Vec<Contact> {
         let mut lookups = JoinSet::new();
         let mut tasks = Vec::new();
@@ -424,7 +426,7 @@ fn log_change(source: &str, full_names: &[String], outcome: &SeedOutcome) {
         }
         SeedOutcome::Failed(error) => tracing::warn!(
             target: "chisme::seed", source, ?full_names, %error,
-            "seed {source}: {error}; asking again, and keeping what was known"
+            "seed {source}: {error}; retrying, and keeping any known addresses"
         ),
     }
 }

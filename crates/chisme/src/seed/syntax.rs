@@ -1,4 +1,4 @@
-//! Parses the text of a seed.
+//! Parses seed strings.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
@@ -9,11 +9,11 @@ use chisme_proto::{DEFAULT_PORT, NodeName};
 /// The maximum length of a seed in bytes: a node name and a port.
 const MAX_LEN: usize = 270;
 
-/// A place to look for first contacts.
+/// An address or DNS name through which a node joins a cluster.
 ///
-/// | text | stands for |
+/// | text | resolves to |
 /// |---|---|
-/// | `10.0.0.7:4747`, `[fd00::7]:4747`, `10.0.0.7`, `fd00::7` | that address; without a port, the default one |
+/// | `10.0.0.7:4747`, `[fd00::7]:4747`, `10.0.0.7`, `fd00::7` | that address; without a port, the default port |
 /// | `host`, `host:port`, `dns+host:port` | every A and AAAA record of the name |
 /// | `_service._proto.domain`, `dnssrv+name` | every target and port of the SRV records |
 /// | `node1@host` | the node of that name, on the default port or one of the 15 after it |
@@ -32,11 +32,11 @@ pub(super) enum SeedKind {
     Node { name: NodeName, port: Option<u16> },
 }
 
-/// The text is not a seed. The message quotes it and lists the allowed formats.
+/// An error from parsing a seed. The message quotes the input and lists the allowed formats.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{text:?} is not a seed: {why}; allowed are ip:port, [ipv6]:port, host[:port], _service._proto.domain, \
-     dns+name[:port], dnssrv+name and name@host[:port]"
+    "{text:?} is not a seed: {why}; expected ip:port, [ipv6]:port, host[:port], _service._proto.domain, \
+     dns+name[:port], dnssrv+name or name@host[:port]"
 )]
 pub struct ParseSeedError {
     text: String,
@@ -130,7 +130,7 @@ fn host_and_port(text: &str) -> Result<SeedKind, &'static str> {
 
 fn node(text: &str) -> Result<SeedKind, &'static str> {
     let (name, port) = split_port(text)?;
-    let name = NodeName::parse(name).map_err(|_| "the part before the port is no name@host")?;
+    let name = NodeName::parse(name).map_err(|_| "the part before the port is not name@host")?;
     Ok(SeedKind::Node { name, port })
 }
 
@@ -154,7 +154,7 @@ fn host_name(text: &str) -> Result<String, &'static str> {
     }
     for character in text.chars() {
         if !character.is_ascii_alphanumeric() && !matches!(character, '-' | '_' | '.') {
-            return Err("a host name has only letters, digits, '-', '_' and '.'");
+            return Err("a host name allows only letters, digits, '-', '_' and '.'");
         }
     }
     Ok(text.to_owned())

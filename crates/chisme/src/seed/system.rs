@@ -1,5 +1,5 @@
-//! Asks the resolver of the operating system for addresses. It knows the hosts file, mDNS and other name services, but no SRV
-//! records.
+//! Resolves host names with the system resolver, which supports the hosts file, mDNS and other name
+//! services, but not SRV records.
 
 use std::net::{IpAddr, ToSocketAddrs};
 
@@ -17,7 +17,7 @@ static THREADS: Semaphore = Semaphore::const_new(MAX_THREADS);
 pub(super) async fn addresses(host: String) -> Result<Vec<IpAddr>, SeedError> {
     if !os::can_call_system_resolver() {
         return Err(SeedError::Other(
-            "a static program cannot load name service modules".to_owned(),
+            "a static binary cannot load name service modules".to_owned(),
         ));
     }
     let thread = THREADS.acquire().await.expect("the semaphore is never closed");

@@ -1,12 +1,16 @@
-//! The signals that ask a process to shut down.
+//! Shutdown signal handling.
 
 use super::os;
 
-/// Waits until this process is asked to shut down: by Ctrl-C, or by SIGTERM from systemd, Docker or Kubernetes. On Windows,
-/// Ctrl-Break, a closed console and a system shutdown count as well.
+/// Waits for a shutdown signal: Ctrl-C, or SIGTERM from systemd, Docker or Kubernetes.
 ///
-/// Call it once, at the start of `main`, and await the future later. Signals count from the call on. An earlier signal
-/// ends the process without a leave, and is lost if this is process 1 of a container. Cancel safe if you pin the future and keep it.
+/// On Windows, Ctrl-Break, closing the console and a system shutdown count as well.
+///
+/// Call this once, at the start of `main`, and await the future later. The call installs the
+/// handlers. An earlier signal terminates the process without a graceful leave, or is lost if the
+/// process is PID 1 in a container.
+///
+/// Cancel safe if you pin the future and keep it.
 ///
 /// # Panics
 /// Panics outside of a tokio runtime.

@@ -1,4 +1,4 @@
-//! Threads: the node has one of its own, so that nothing in a service can hold it up.
+//! Runs the node on a dedicated thread, so that application code cannot stall it.
 
 use std::io;
 use std::sync::{Arc, Mutex, PoisonError, mpsc};

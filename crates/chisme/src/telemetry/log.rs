@@ -21,7 +21,7 @@ pub(crate) fn event(event: &Event) {
     match event {
         Event::Up(m) => tracing::info!(peer = %m.name, addr = %m.endpoints, "member up"),
         Event::Suspect(m) => tracing::info!(peer = %m.name, "member suspected"),
-        Event::Busy(m) => tracing::info!(peer = %m.name, "member busy: only its host answers"),
+        Event::Busy(m) => tracing::info!(peer = %m.name, "member busy: only its host responds"),
         Event::Recovered(m) => tracing::info!(peer = %m.name, "member recovered"),
         Event::Down(m) => down(m),
         Event::Left(m) => tracing::info!(peer = %m.name, "member left"),
@@ -31,16 +31,16 @@ pub(crate) fn event(event: &Event) {
         ),
         Event::Unreachable(m) => tracing::warn!(
             peer = %m.name, addr = %m.endpoints,
-            "member unreachable: it is up, but answers this node at none of its addresses, so calls to its services may fail"
+            "member unreachable: it is up, but this node cannot reach any of its addresses, so calls to its services may fail"
         ),
         Event::Reachable(m) => {
             tracing::info!(peer = %m.name, addr = %m.endpoints, "member reachable again")
         }
-        Event::CutOff => tracing::warn!("no member answers: this node may be cut off"),
+        Event::CutOff => tracing::warn!("no member answers: this node may be isolated"),
         Event::Reconnected => tracing::info!("a member answers again"),
         Event::NameConflict { name, holder, claimant, ours } => {
-            let whose = if *ours { "this node's name" } else { "a name" };
-            tracing::error!(%name, %holder, %claimant, "two live nodes hold {whose}");
+            let whose = if *ours { "this node's name" } else { "the same name" };
+            tracing::error!(%name, %holder, %claimant, "name conflict: two live nodes use {whose}");
         }
         Event::Refused { peer, by_peer: true, reason } => {
             tracing::error!(%peer, "refused by {peer}: {reason}");
@@ -50,12 +50,12 @@ pub(crate) fn event(event: &Event) {
         }
         Event::Unreached { advertised, observed } => {
             let seen = match observed {
-                Some(observed) => format!("; they see it at {observed}"),
+                Some(observed) => format!(" (peers see it at {observed})"),
                 None => String::new(),
             };
             tracing::warn!(
                 %advertised,
-                "no member reaches this node at {advertised}, an address that it names to others{seen}; if another one leads here, advertise that"
+                "no member reaches this node at {advertised}, its advertised address{seen}: advertise an address that peers can reach"
             );
         }
         Event::Rejected { from, reason, count } => rejected(*from, *reason, *count),
@@ -100,11 +100,11 @@ fn rejected(from: std::net::SocketAddr, reason: Rejection, count: u64) {
         ),
         Rejection::WrongVersion => tracing::warn!(
             %from, %reason, count,
-            "{count} {noun} from {ip} of another protocol version: upgrade the older node"
+            "{count} {noun} from {ip} with an unsupported protocol version: upgrade the older node"
         ),
         Rejection::NotAllowed => tracing::warn!(
             %from, %reason, count,
-            "{count} {noun} from {ip}, which is outside of the allowed networks"
+            "{count} {noun} from {ip}, which is outside the allowed networks"
         ),
         Rejection::Unencrypted => tracing::warn!(
             %from, %reason, count,
@@ -112,7 +112,7 @@ fn rejected(from: std::net::SocketAddr, reason: Rejection, count: u64) {
         ),
         _ => tracing::warn!(
             %from, %reason, count,
-            "{count} {noun} from {ip} are not of this protocol or damaged"
+            "{count} {noun} from {ip} dropped: malformed, or not chisme traffic"
         ),
     }
 }

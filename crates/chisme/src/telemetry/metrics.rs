@@ -1,7 +1,7 @@
-//! Reports what a node does through the facade of the crate `metrics`, once a second.
+//! Reports node metrics through the `metrics` facade, once a second.
 //!
-//! No label holds the name of a member, so the number of series does not grow with the cluster. The values belong to the
-//! last node that has reported: use this feature with one node in a process.
+//! No label contains a member name, so cardinality does not grow with the cluster. The values come
+//! from the node that reported last, so use this feature with one node per process.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -66,13 +66,13 @@ impl Metrics {
 
 fn describe() {
     describe_gauge!("chisme_members", "Members by state, this node included");
-    describe_gauge!("chisme_cut_off", "1 if members are missing and nobody answers this node");
-    describe_gauge!("chisme_seed_contacts", "Addresses that the seeds stand for");
-    describe_counter!("chisme_member_events_total", "Changes of the state of members");
+    describe_gauge!("chisme_cut_off", "1 if members are missing and no peer responds");
+    describe_gauge!("chisme_seed_contacts", "Addresses resolved from the seeds");
+    describe_counter!("chisme_member_events_total", "Member state changes");
     describe_counter!("chisme_datagrams_total", "Datagrams by direction and kind");
-    describe_counter!("chisme_bytes_total", "Bytes of datagrams by direction and kind");
+    describe_counter!("chisme_bytes_total", "Datagram bytes by direction and kind");
     describe_counter!("chisme_rejected_datagrams_total", "Datagrams dropped, by reason");
-    describe_histogram!("chisme_round_trip_seconds", "Round trips to members");
+    describe_histogram!("chisme_round_trip_seconds", "Round-trip time to members");
     // Prometheus sees no increase in a counter that begins with 1.
     for name in EVENTS {
         counter!("chisme_member_events_total", "event" => name).absolute(0);
@@ -85,7 +85,8 @@ fn describe() {
 }
 
 /// The values of the label `event`, except `down`, whose series have more labels.
-const EVENTS: [&str; 5] = ["up", "suspect", "busy", "recovered", "left"];
+const EVENTS: [&str; 7] =
+    ["up", "suspect", "busy", "recovered", "left", "unreachable", "reachable"];
 
 /// Returns the counter of the Downs that have this cause.
 fn downs(reason: DownReason, detected_by: &'static str) -> Counter {

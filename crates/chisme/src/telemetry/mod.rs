@@ -1,4 +1,4 @@
-//! Reports what the node does, through `tracing` and `metrics`.
+//! Logging and metrics, through `tracing` and `metrics`.
 
 pub(crate) mod log;
 #[cfg(feature = "metrics")]

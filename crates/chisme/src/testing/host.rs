@@ -27,7 +27,8 @@ const START_DELAY: Duration = Duration::from_millis(1);
 
 /// A simulated host, for [`Builder::run_on`](crate::Builder::run_on). Clone it to run several nodes there.
 ///
-/// It has one IP address, and its name works as a seed. Its nodes run as tasks of the tokio runtime in which it was made.
+/// A host has one IP address, and its name works as a seed. Its nodes run as tasks on the tokio
+/// runtime in which the host was created.
 #[derive(Clone, Debug)]
 pub struct Host(pub(crate) Arc<dyn Platform>);
 

@@ -1,12 +1,13 @@
-//! Runs your real service under simulated partitions, in virtual time. The same seed gives the same run.
+//! Deterministic simulation testing: runs your real service under network partitions, in virtual
+//! time. The same random seed gives the same run.
 //!
 //! [`Builder::run_on`](crate::Builder::run_on) puts a node on a simulated [`Host`]. Everything else stays as in production:
 //! the same [`Cluster`](crate::Cluster), the same code behind it, and the same bytes on the network.
 //!
 //! | your service | use | faults |
 //! |---|---|---|
-//! | has no sockets of its own | a [`Network`] in memory, in `#[tokio::test(start_paused = true)]` | partitions, one-way cuts, loss, killed processes, dead hosts |
-//! | makes TCP, HTTP or gRPC calls | `Host::turmoil`, with the feature `turmoil` | those of [turmoil](https://docs.rs/turmoil), for the node and for your calls alike |
+//! | has no sockets of its own | an in-memory [`Network`], in `#[tokio::test(start_paused = true)]` | partitions, one-way partitions, loss, killed processes, dead hosts |
+//! | makes TCP, HTTP or gRPC calls | `Host::turmoil`, with the `turmoil` feature | those of [turmoil](https://docs.rs/turmoil), for the node and for your calls alike |
 //!
 //! ```
 //! use std::time::Duration;
@@ -35,18 +36,20 @@
 //! # }
 //! ```
 //!
-//! # Runs that repeat
+//! # Reproducible runs
 //!
-//! The node's datagrams, events and sessions follow from the seed, and so do the order of
-//! [`instances`](crate::Cluster::instances) and the choices of [`select::weighted`](crate::select::weighted). Your own code
-//! must not add chance:
+//! The random seed determines the node's datagrams, events and sessions, the order of
+//! [`instances`](crate::Cluster::instances), and the choices of
+//! [`select::weighted`](crate::select::weighted). Your own code must not add nondeterminism:
 //!
 //! - Use one thread, as `#[tokio::test]` and turmoil do, and [`cookie`] instead of `Cookie::random()`.
 //! - Write `biased;` in `tokio::select!`, which otherwise polls its branches in random order.
 //! - Do not depend on the order of a `HashMap`, or on the order in which `tokio::sync::watch` wakes several tasks.
 //! - Under turmoil, partition a host before you crash it. Otherwise its tasks close their connections in varying order.
-//! - Name hosts with [`Builder::seed`](crate::Builder::seed). `DnsSeeds` and `FileSeeds` have their own resolver, which asks real DNS.
-//! - Read the time from `tokio::time::Instant`. For simulated nodes, the time of day starts at 2027-01-15 08:00 UTC.
+//! - Name hosts with [`Builder::seed`](crate::Builder::seed). `DnsSeeds` and `FileSeeds` have their
+//!   own resolver, which queries real DNS.
+//! - Read the time from `tokio::time::Instant`. For simulated nodes, the wall clock starts at
+//!   2027-01-15 08:00 UTC.
 
 mod host;
 mod memory;
@@ -57,7 +60,7 @@ use chisme_proto::Cookie;
 pub use host::Host;
 pub use memory::Network;
 
-/// Returns the same cookie in each run. It is public knowledge, so use it only in tests.
+/// Returns a fixed cookie. It is not secret, so use it only in tests.
 pub fn cookie() -> Cookie {
     Cookie::new(&"7e57".repeat(16)).expect("64 hexadecimal digits are a cookie")
 }

@@ -1,4 +1,4 @@
-//! A host of turmoil. Its network has no ICMP, so the node opens no lifelines.
+//! Runs a node on a turmoil host. turmoil has no ICMP, so the node opens no lifelines.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -15,12 +15,15 @@ use crate::system::BoxFuture;
 const LOOPBACK_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Host {
-    /// Returns the turmoil host on which this code runs. `name` is the name that you gave to `Sim::host` or `Sim::client`.
-    /// Pass the same `rng_seed` as to turmoil's builder, and the run repeats.
+    /// Returns the turmoil host on which this code runs.
     ///
-    /// The node finds its seeds by turmoil's host names, and obeys its partitions, holds and crashes. turmoil has no ICMP, so
-    /// a crash looks like a dead host, and takes about 4 s to detect. Its default latency of up to 100 ms works. The node
-    /// runs only until the software of its host returns.
+    /// `name` is the name that you passed to `Sim::host` or `Sim::client`. For a reproducible run,
+    /// pass the same `rng_seed` as to turmoil's builder.
+    ///
+    /// The node resolves seeds as turmoil host names, and is subject to turmoil's partitions, holds
+    /// and crashes. turmoil has no ICMP, so a crash looks like a dead host and takes about 4 s to
+    /// detect. turmoil's default latency of up to 100 ms is supported. The node stops when its
+    /// host's future returns.
     ///
     /// **Do not combine `fail_rate` with `partition_oneway`.** In turmoil 0.7.2, a random failure of a link repairs its
     /// one-way partition. [`Network`](super::Network) supports both at once.
@@ -56,7 +59,7 @@ impl Host {
     /// Panics outside of a turmoil host.
     #[cfg_attr(docsrs, doc(cfg(feature = "turmoil")))]
     pub fn turmoil(name: &str, rng_seed: u64) -> Self {
-        let elapsed = turmoil::sim_elapsed().expect("call Host::turmoil inside a host of turmoil");
+        let elapsed = turmoil::sim_elapsed().expect("call Host::turmoil inside a turmoil host");
         Self::new(TurmoilLink(turmoil::lookup(name)), rng_seed, elapsed)
     }
 }
@@ -98,7 +101,7 @@ async fn check_is_this_host(ip: IpAddr, any: IpAddr) -> io::Result<()> {
     if is_sent && timeout(LOOPBACK_TIMEOUT, udp.readable()).await.is_ok() {
         return Ok(());
     }
-    let why = "the name in Host::turmoil is not that of the host on which this code runs";
+    let why = "the name passed to Host::turmoil does not match the current turmoil host";
     Err(io::Error::new(io::ErrorKind::AddrNotAvailable, why))
 }
 

@@ -1,4 +1,4 @@
-//! The events that a node reports to its service.
+//! The membership events that a node reports to the application.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -11,7 +11,7 @@ use chisme_view::{Member, Snapshot};
 /// [`Event::Lagged`].
 pub(crate) const EVENT_CAPACITY: usize = 1_024;
 
-/// A change of the view, or a condition that an operator should know.
+/// A membership change, or a condition that needs an operator's attention.
 ///
 /// For one member, `Up` alternates with `Down` or `Left`. `Suspect`, `Busy` and `Recovered` occur only
 /// while it is up. `Up` comes after the member was added to the snapshot, `Down` and `Left` after
@@ -19,32 +19,35 @@ pub(crate) const EVENT_CAPACITY: usize = 1_024;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Event {
-    /// The view when the stream was opened, as its first event. The members in it get no `Up`. The current view follows
-    /// every [`Lagged`](Self::Lagged).
+    /// The current view. Sent as the first event, and after every [`Lagged`](Self::Lagged). No `Up`
+    /// is sent for the members in it.
     Snapshot(Arc<Snapshot>),
     /// A member is up.
     Up(Member),
     /// A member is suspected. It still counts as up.
     Suspect(Member),
-    /// A suspected member is busy: the kernel of its host answers, but its process does not. It probably comes back, and
-    /// has more time than others to refute the suspicion.
+    /// A suspect member is busy: its host's kernel responds, but its process does not. It is likely
+    /// to recover, and gets extra time to refute the suspicion.
     Busy(Member),
     /// A member is no longer suspected.
     Recovered(Member),
-    /// A member has failed. [`Member::down_cause`] says why.
+    /// A member has failed. [`Member::down_cause`] has the reason.
     Down(Member),
-    /// A member has left the cluster. Or it was down before, and a user has said that it will not return.
+    /// A member has left the cluster, or a down member was removed with
+    /// [`forget`](crate::Cluster::forget).
     Left(Member),
-    /// The endpoints, tags or services of a member changed while it was up. The member has its present ones, even if this
-    /// reader is late. It can be this node itself (`is_local`).
+    /// A member's endpoints, tags or services changed while it was up. The event carries the
+    /// current values, even if the subscriber lags. The member can be this node (`is_local`).
     Updated(Member),
-    /// A member with services is up, but answers this node at none of its addresses. Its instances come last.
+    /// A member with services is up, but this node cannot reach it at any of its addresses. Its
+    /// instances are listed last.
     Unreachable(Member),
-    /// An unreachable member answers this node directly again.
+    /// An unreachable member is directly reachable again.
     Reachable(Member),
-    /// Members are missing, and nobody answers this node. It may be cut off: see [`Health`](crate::Health).
+    /// Members are missing and no peer responds, so this node may be isolated. See
+    /// [`Health`](crate::Health).
     CutOff,
-    /// A member answers this node again.
+    /// A member responds again, after [`CutOff`](Self::CutOff).
     Reconnected,
     /// Two live nodes have the same name.
     NameConflict {
@@ -63,11 +66,11 @@ pub enum Event {
         peer: SocketAddr,
         /// Whether the peer rejected this node.
         by_peer: bool,
-        /// Why.
+        /// The reason for the rejection.
         reason: Refusal,
     },
-    /// No member reaches this node at the address that it was told to advertise. Members that it reaches itself send to
-    /// the source address of its datagrams instead.
+    /// No member can reach this node at its configured advertised address. Members that this node
+    /// contacts send to the source address of its datagrams instead.
     Unreached {
         /// The advertised address.
         advertised: SocketAddr,
@@ -83,7 +86,7 @@ pub enum Event {
         /// The number of dropped datagrams since the last such event for this source.
         count: u64,
     },
-    /// This reader was too slow and lost this number of events. A `Snapshot` follows.
+    /// The subscriber lagged behind and lost this many events. A `Snapshot` follows.
     Lagged(u64),
     /// The node has stopped; this is the last event.
     Stopped(StopReason),
@@ -93,11 +96,11 @@ pub enum Event {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum StopReason {
-    /// It has [left](crate::Cluster::leave) the cluster.
+    /// The node [left](crate::Cluster::leave) the cluster.
     Left,
-    /// It was [stopped](crate::Cluster::stop), or its last handle was dropped.
+    /// The node was [stopped](crate::Cluster::stop), or its last handle was dropped.
     Stopped,
-    /// It has panicked, or a simulated fault has killed it.
+    /// The node panicked, or was killed by a simulated fault.
     Crashed,
 }
 

@@ -1,6 +1,7 @@
 //! A channel that holds the latest value, like `tokio::sync::watch`.
 //!
-//! That one wakes its receivers in random order, so a simulated run would not repeat. This one wakes them in a fixed order.
+//! tokio's channel wakes its receivers in random order, which would make simulations
+//! nondeterministic. This channel wakes them in a fixed order.
 
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 

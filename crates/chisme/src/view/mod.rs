@@ -1,4 +1,4 @@
-//! What the node knows, in the form in which the driver publishes it and handles read it.
+//! The node's view of the cluster, as the driver publishes it to the handles.
 
 pub(crate) mod clock;
 pub(crate) mod event;

@@ -17,7 +17,7 @@ pub struct Status {
     /// The number of seed addresses that belong to other nodes, if this node has no members and no
     /// seed answers. Otherwise 0.
     pub unanswered: usize,
-    /// The keys that open datagrams, the one that seals first.
+    /// The accepted keys, starting with the key that this node seals with.
     pub keys: Vec<KeyUse>,
     /// The number of datagrams that the kernel did not accept.
     pub not_sent: u64,
@@ -28,16 +28,16 @@ pub struct Status {
     pub blocked: u64,
 }
 
-/// A key that opens datagrams. It is derived from a cookie and the name of the cluster.
+/// A key that this node accepts. It is derived from a cookie and the cluster name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct KeyUse {
-    /// Its id.
+    /// The key id.
     pub id: KeyId,
-    /// Whether this node seals with it.
+    /// Whether this node seals outgoing datagrams with the key.
     pub seals: bool,
-    /// Whether this node also encrypts the datagrams that it seals with it.
+    /// Whether this node also encrypts those datagrams.
     pub encrypts: bool,
-    /// When it last opened a datagram.
+    /// When the key last authenticated an incoming datagram.
     pub last_used: Option<SystemTime>,
 }

@@ -1,4 +1,4 @@
-//! The message queues of subscribers. Each subscriber has its own queue, so a slow one delays nobody.
+//! Per-subscriber message queues, so that a slow subscriber does not delay the others.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};

@@ -1,4 +1,4 @@
-//! The health protocol of gRPC, of which this is the smallest part that a check needs.
+//! A minimal client for the gRPC health checking protocol.
 //!
 //! <https://github.com/grpc/grpc/blob/master/doc/health-checking.md> defines it.
 

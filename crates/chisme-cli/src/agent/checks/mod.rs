@@ -1,5 +1,5 @@
-//! Runs health checks. `schedule` repeats a check, and `probe` runs it once, with a file for each network protocol.
-//! `published` makes sure that clients reach what the check has reached.
+//! Runs health checks. `schedule` repeats a check, and `probe` runs it once, with one module per network protocol.
+//! `published` verifies that the service also listens on its published address.
 
 #[cfg(feature = "grpc")]
 mod grpc;

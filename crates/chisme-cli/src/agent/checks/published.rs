@@ -1,7 +1,7 @@
-//! Checks that a service listens where it is published.
+//! Checks that a service listens on its published address.
 //!
-//! Many programs listen on loopback only, or on IPv4 only. A check at 127.0.0.1 passes for them, although clients are sent
-//! elsewhere.
+//! Many programs listen on loopback only, or on IPv4 only. They pass a health check at 127.0.0.1, although clients cannot reach
+//! them at the published address.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 

@@ -44,7 +44,7 @@ pub(crate) async fn repeat(
             Some(Ok(Outcome::Unknown)) => continue,
             Some(Ok(Outcome::Works(address))) => Ok(address),
             Some(Err(reason)) => Err(reason.chars().take(MAX_REASON_CHARS).collect()),
-            None => Err(format!("no answer within {}", humantime::format_duration(timeout))),
+            None => Err(format!("no response within {}", humantime::format_duration(timeout))),
         };
         let has_changed = streak.add(verdict.is_ok(), &plan);
         // The reason of a failure may change, and so may the address at which the service works.
@@ -143,7 +143,7 @@ mod tests {
             while told.recv().await != Some(Ok(None)) {}
             works.close().expect("removed");
             let failed = timeout(Duration::from_secs(60), told.recv()).await;
-            assert_eq!(failed, Ok(Some(Err("no answer within 1s 500ms".to_owned()))));
+            assert_eq!(failed, Ok(Some(Err("no response within 1s 500ms".to_owned()))));
         };
         tokio::select! {
             () = watched => {}

@@ -1,4 +1,4 @@
-//! Opens the TCP connection of a health check, and recognizes errors that are the agent's own.
+//! Opens the TCP connection of a health check, and tells local errors of the agent from service failures.
 
 use std::error::Error;
 use std::io;

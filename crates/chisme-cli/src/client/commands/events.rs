@@ -1,4 +1,4 @@
-//! `chisme events`: prints the events of the cluster as they happen.
+//! `chisme events`: streams cluster events.
 
 use std::process::ExitCode;
 use std::time::{Duration, UNIX_EPOCH};

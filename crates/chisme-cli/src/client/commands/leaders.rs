@@ -1,4 +1,4 @@
-//! `chisme leaders`: shows who leads each job.
+//! `chisme leaders`: lists the leader and candidates of each job.
 
 use std::process::ExitCode;
 

@@ -73,7 +73,7 @@ async fn handle(args: &SubscribeArgs, line: &MessageLine) -> anyhow::Result<()> 
 fn print(line: &MessageLine) -> anyhow::Result<()> {
     let from = line.from.as_deref().unwrap_or_default();
     match line.event {
-        MessageEvent::Missed => complain("messages may be missing here"),
+        MessageEvent::Missed => complain("some messages may have been missed"),
         MessageEvent::Message => {
             out(&format!("{from} {}\n", visible(line.data.as_deref().unwrap_or_default())))?;
         }

@@ -1,4 +1,4 @@
-//! `chisme ping`: measures the round trip to a member.
+//! `chisme ping`: measures the round-trip time to a member.
 
 use std::process::ExitCode;
 use std::time::Duration;

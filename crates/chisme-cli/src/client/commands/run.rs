@@ -1,5 +1,5 @@
-//! `chisme run`: runs a program, and keeps its service registered while the program works. With `--leader`, the program
-//! runs only while this node leads a job.
+//! `chisme run`: runs a program and keeps its service registered while the program is healthy. With
+//! `--leader`, the program runs only while this node is the job's leader.
 
 use std::io::{IsTerminal, stdin};
 use std::os::unix::process::CommandExt;
@@ -131,7 +131,7 @@ impl Runner<'_> {
                 },
                 elected = candidacy.elected() => elected?,
             }
-            notice("this node leads: starting the program");
+            notice("this node is the leader: starting the program");
             let term = self.run_term(candidacy).await;
             tokio::join!(candidacy.resign(), self.deregister());
             if let Term::Finished(status) = term? {
@@ -159,7 +159,7 @@ impl Runner<'_> {
                     exit.await;
                 }
                 self.orphans.terminate(&[group], Duration::ZERO);
-                notice(&format!("this node no longer leads, and has stopped the program: {why}"));
+                notice(&format!("this node lost leadership and stopped the program: {why}"));
                 Term::Deposed
             }
         };

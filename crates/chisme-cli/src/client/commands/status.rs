@@ -39,13 +39,13 @@ fn text(report: &StatusReport, socket: &Path) -> String {
     }
     lines.push(("version", report.version.clone()));
     let uptime = humantime::format_duration(Duration::from_secs(report.uptime_s));
-    lines.push(("up for", uptime.to_string()));
-    lines.push(("listens at", join(&report.bound)));
+    lines.push(("uptime", uptime.to_string()));
+    lines.push(("listening", join(&report.bound)));
     let advertised = join(&report.advertised);
     let advertised = if advertised.is_empty() { "nothing yet".to_owned() } else { advertised };
-    lines.push(("advertises", advertised));
+    lines.push(("advertised", advertised));
     let members = format!(
-        "{} up (itself included, {} suspected), {} down, {} left",
+        "{} up (including this node, {} suspected), {} down, {} left",
         report.up, report.health.suspected, report.down, report.left
     );
     lines.push(("members", members));
@@ -103,7 +103,7 @@ fn seed_text(seed: &SeedRow, report: &StatusReport) -> String {
         text += &format!("; last answered at {at}");
     } else if !seed.contacts.is_empty() {
         let is_own = seed.contacts.iter().all(|addr| leads_back(*addr, report));
-        text += if is_own { "; this node itself" } else { "; no node has answered there" };
+        text += if is_own { "; this node itself" } else { "; no node has answered" };
     }
     text
 }
@@ -129,13 +129,13 @@ fn counter(report: &StatusReport, name: &str) -> u64 {
 fn describe_key(key: &KeyRow) -> String {
     let KeyRow { key: id, cookie, .. } = key;
     let what = match (key.seals, key.encrypts) {
-        (true, true) => "encrypts and opens datagrams".to_owned(),
-        (true, false) => "seals datagrams without encryption, and opens them".to_owned(),
-        (false, _) => format!("opens datagrams until `chisme keys revoke {id}`"),
+        (true, true) => "sends (encrypted) and receives".to_owned(),
+        (true, false) => "sends (unencrypted) and receives".to_owned(),
+        (false, _) => format!("receives only, until `chisme keys revoke {id}`"),
     };
     let used = match &key.last_used {
-        Some(at) => format!("it last opened one at {at}"),
-        None => "it has opened none yet".to_owned(),
+        Some(at) => format!("last received at {at}"),
+        None => "nothing received yet".to_owned(),
     };
     format!("{id} ({cookie}) {what}; {used}")
 }
@@ -209,9 +209,9 @@ mod tests {
         for part in [
             "12 datagrams: unknown_key (different cookie or cluster name?)",
             "malla.local: no such name [10.0.0.9:4747] (from the default); no node has answered",
-            "8157f998 (--cookie) encrypts and opens datagrams; it has opened none yet",
-            "0a1b2c3d (an earlier --cookie) opens datagrams until `chisme keys revoke 0a1b2c3d`",
-            "2 up (itself included, 0 suspected), 1 down, 0 left",
+            "8157f998 (--cookie) sends (encrypted) and receives; nothing received yet",
+            "0a1b2c3d (an earlier --cookie) receives only, until `chisme keys revoke 0a1b2c3d`",
+            "2 up (including this node, 0 suspected), 1 down, 0 left",
             "refused 10.0.0.7:4747: why (× 2)",
             "5 datagrams",
         ] {

@@ -31,7 +31,7 @@ pub(crate) async fn unset(agent: &Client, keys: &[String]) -> anyhow::Result<Exi
         if !tags.contains_key(key) {
             let there: Vec<&str> = tags.keys().map(String::as_str).collect();
             let there = if there.is_empty() { "no tags".to_owned() } else { there.join(", ") };
-            let error = format!("KEY: there is no tag {key:?}; the agent has {there}");
+            let error = format!("KEY: unknown tag {key:?}; the agent has {there}");
             return Err(UsageError::new(error).into());
         }
         changes.insert(key.clone(), None);

@@ -1,4 +1,4 @@
-//! `chisme wait`: waits until the cluster is as a script needs it.
+//! `chisme wait`: waits until enough members are up and the given services are running.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -15,7 +15,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// `chisme wait`: exit status 1 if the time is up.
 pub(crate) async fn wait(args: &WaitArgs, target: &Target) -> anyhow::Result<ExitCode> {
     let end = Instant::now() + args.timeout.min(MAX_WAIT_TIMEOUT);
-    let mut problem = "the agent does not answer".to_owned();
+    let mut problem = "the agent is not responding".to_owned();
     loop {
         match timeout_at(end, missing(args, target)).await {
             Ok(Ok(missing)) if missing.is_empty() => return Ok(ExitCode::SUCCESS),
@@ -25,7 +25,10 @@ pub(crate) async fn wait(args: &WaitArgs, target: &Target) -> anyhow::Result<Exi
             Err(_) => {}
         }
         if Instant::now() >= end {
-            complain(&format!("after {}: {problem}", humantime::format_duration(args.timeout)));
+            complain(&format!(
+                "timed out after {}: {problem}",
+                humantime::format_duration(args.timeout)
+            ));
             return Ok(ExitCode::FAILURE);
         }
         sleep(POLL_INTERVAL).await;

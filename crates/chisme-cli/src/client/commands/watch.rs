@@ -1,4 +1,4 @@
-//! `chisme watch`: shows members, services and the latest events on a terminal, as they change.
+//! `chisme watch`: a live terminal view of members, services and recent events.
 
 use std::collections::VecDeque;
 use std::io::{Read, stdin};
@@ -153,7 +153,7 @@ fn lines(
     let now = SystemTime::now();
     let status = &frame.status;
     let mut lines = vec![format!(
-        "{} in cluster {}: {} up, {} suspected, {} down, {} left (q ends this)",
+        "{} in cluster {}: {} up, {} suspected, {} down, {} left (q to quit)",
         status.name, status.cluster, status.up, status.health.suspected, status.down, status.left
     )];
     for problem in &status.problems {

@@ -1,4 +1,4 @@
-//! Rejects a file with a secret if other users can read or change it.
+//! Rejects secret files that other users can read or modify.
 
 use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt;
@@ -33,7 +33,7 @@ pub(crate) fn check_private(
     if (!is_ours || is_read_only) && !may_others_write {
         // The secrets of Kubernetes and Docker are such files.
         if mode & WORLD_BITS != 0 {
-            tracing::warn!("{what} is readable by every user of this host (mode {mode:04o})");
+            tracing::warn!("{what} is readable by every user on this host (mode {mode:04o})");
         }
         return Ok(());
     }

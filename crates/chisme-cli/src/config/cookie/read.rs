@@ -36,7 +36,7 @@ pub(super) fn name_of(path: &Path) -> String {
     if path.exists() || is_in_folder(path) {
         return format!("cookie file {}", path.display());
     }
-    "cookie file (its name is not shown, because it may be a cookie)".to_owned()
+    "cookie file (name hidden because it may be a cookie)".to_owned()
 }
 
 /// Returns whether a path names a folder that may exist: `/etc/x` and `folder/x`, but not `/x` or `x`.
@@ -56,7 +56,7 @@ pub(crate) fn new_from(path: &Path) -> Result<(LoadedCookie, CookieText), UsageE
         let text = read_file(&name, path)?;
         return Ok((checked(&text.0, name)?, text));
     }
-    let name = "cookie on the standard input".to_owned();
+    let name = "cookie on standard input".to_owned();
     let text = read_text(&name, std::io::stdin())?;
     Ok((checked(&text.0, name)?, text))
 }

@@ -82,7 +82,7 @@ impl CookieFile {
             let Ok(dir) = RuntimeDir::find(dir) else { continue };
             if let Some(other) = dir.other_user_of(path, self.cluster.as_str()) {
                 return Some(format!(
-                    "{} is also the cookie of {} in the cluster {}",
+                    "{} is also the cookie file of {} in cluster {}",
                     tilde(path),
                     other.name,
                     other.cluster
@@ -100,7 +100,7 @@ impl CookieFile {
         if let Some(why) = self.other_use() {
             return Err(why);
         }
-        let path = self.path.as_ref().ok_or("this agent has no file for it")?;
+        let path = self.path.as_ref().ok_or("this agent has no writable cookie file")?;
         replace(path, cookie).map_err(|error| format!("{}: {}", path.display(), system(&error)))?;
         self.saved = Some(cookie.clone());
         Ok(())

@@ -30,7 +30,7 @@ impl CookieSources {
         if let Some((origin, path)) = &self.file {
             let what = name_of(path);
             let text = read_file(&what, path)
-                .map_err(|problem| UsageError::new(format!("{problem} (asked for by {origin})")))?;
+                .map_err(|problem| UsageError::new(format!("{problem} (set by {origin})")))?;
             return checked(&text.0, what);
         }
         for path in default_files() {
@@ -41,13 +41,13 @@ impl CookieSources {
         }
         if home().is_none() {
             return Err(UsageError::new(format!(
-                "no cookie: {}, so run `chisme cookie --output FILE`, and name that file by --cookie-file; or set CHISME_COOKIE",
+                "no cookie: {}, so run `chisme cookie --output FILE` and pass that file with --cookie-file, or set CHISME_COOKIE",
                 no_home()
             )));
         }
         Err(UsageError::new(
-            "no cookie: run `chisme cookie` to make ~/.chisme.cookie, and give every node the same \
-             one; or name a file by --cookie-file, or set CHISME_COOKIE",
+            "no cookie: run `chisme cookie` to create ~/.chisme.cookie and copy it to every node, \
+             pass a file with --cookie-file, or set CHISME_COOKIE",
         ))
     }
 }

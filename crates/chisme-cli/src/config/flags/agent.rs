@@ -1,4 +1,4 @@
-//! The settings of an agent.
+//! Defines the agent's settings: the flags of `chisme agent` and `chisme check`.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -21,25 +21,28 @@ use crate::logging;
 /// All settings of an agent: `chisme agent` and `chisme check` take them.
 ///
 /// To add a setting, add a field, and read it as `settings.args.NAME` where the agent needs it. Its flag `--max-members`,
-/// its environment variable `CHISME_MAX_MEMBERS`, its key `max_members` in the configuration file, its row in the guide and
+/// its environment variable `CHISME_MAX_MEMBERS`, its key `max_members` in the configuration file, its entry in the reference and
 /// its line of `chisme check` follow from the field. If SIGHUP can change it in a running agent, add its key to
 /// [`RELOADABLE_SETTINGS`], and the change to `agent/reload.rs`. Mark a secret with `hide_env_values`: then `chisme check`
 /// hides it, and child processes do not inherit its variable.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct AgentArgs {
     // Name
-    /// A short name: node1 becomes node1@HOSTNAME, up to its first dot; node1@host is taken as it is.
+    /// Short node name: node1 expands to node1@HOSTNAME, using the host name up to its first dot;
+    /// node1@host is used as given.
     #[arg(long, value_name = "NAME", value_parser = node_name::short, help_heading = "Name")]
     pub(crate) sname: Option<NodeName>,
-    /// A long name, name@fully.qualified.host. A cluster has short names or long ones, never both.
+    /// Long node name: name@fully.qualified.host. Short and long names cannot be mixed in one
+    /// cluster.
     #[arg(long, value_name = "NAME@HOST", value_parser = node_name::long, help_heading = "Name")]
     pub(crate) name: Option<NodeName>,
-    /// The name of the cluster. Nodes of different clusters ignore each other.
+    /// Cluster name. Nodes in different clusters ignore each other.
     #[arg(long, value_name = "NAME", default_value = "default", help_heading = "Name")]
     pub(crate) cluster: ClusterName,
 
     // Cookie
-    /// The secret that the nodes share. All users can see it in `ps`: prefer --cookie-file.
+    /// The cookie (the cluster's shared secret) as text. Other users can see it in `ps`, so prefer
+    /// --cookie-file.
     #[arg(
         long,
         value_name = "TEXT",
@@ -48,22 +51,23 @@ pub(crate) struct AgentArgs {
         help_heading = "Cookie"
     )]
     pub(crate) cookie: Option<CookieText>,
-    /// A file with that secret, readable by its owner only (recommended). [default: ~/.chisme.cookie, else
-    /// ~/.erlang.cookie]
+    /// File that contains the cookie, readable only by its owner (recommended). [default:
+    /// ~/.chisme.cookie, else ~/.erlang.cookie]
     #[arg(long, value_name = "FILE", help_heading = "Cookie")]
     pub(crate) cookie_file: Option<PathBuf>,
-    /// A file with another cookie that is accepted but not used for sending, to change the cookie
-    /// without an interruption (repeatable, at most 4).
+    /// File with an additional cookie that is accepted but not used for sending, for zero-downtime
+    /// key rotation (repeatable, at most 4).
     #[arg(long, value_name = "FILE", value_delimiter = ',', help_heading = "Cookie")]
     pub(crate) accept_cookie_file: Vec<PathBuf>,
-    /// Whether to encrypt datagrams in addition to authenticating them. With false and true, the agent accepts both plain
-    /// and encrypted datagrams. With required, it drops plain ones.
+    /// Encrypt datagrams in addition to authenticating them. With false or true, the agent accepts
+    /// both unencrypted and encrypted datagrams; with required, it drops unencrypted datagrams.
     #[arg(long, value_name = "false|true|required", default_value_t, help_heading = "Cookie")]
     pub(crate) encrypt: Encryption,
 
     // Network
-    /// The address to listen on, IP:PORT or [IPV6]:PORT; once per family. An interface or a network of this host, such as
-    /// eth1 or 10.0.0.0/8, stands for its address there. [default: all addresses, port 4747 or the next free one up to 4762]
+    /// Address to listen on for cluster traffic, IP:PORT or [IPV6]:PORT, once per address family. A
+    /// local interface or network, such as eth1 or 10.0.0.0/8, selects this host's address on it.
+    /// [default: all addresses, port 4747 or the next free one up to 4762]
     #[arg(
         long,
         value_name = "ADDR:PORT|eth1|NETWORK",
@@ -71,8 +75,8 @@ pub(crate) struct AgentArgs {
         help_heading = "Network"
     )]
     pub(crate) bind: Vec<HostAddress>,
-    /// A network in which other nodes may have their addresses, such as 10.0.0.0/8 (repeatable). Everything from elsewhere
-    /// is dropped. Use the same on all nodes. [default: all]
+    /// Network that other nodes must be in, such as 10.0.0.0/8 (repeatable). Traffic from other
+    /// addresses is dropped. Use the same value on all nodes. [default: all]
     #[arg(
         long,
         value_name = "NETWORK",
@@ -81,9 +85,9 @@ pub(crate) struct AgentArgs {
         help_heading = "Network"
     )]
     pub(crate) allow: Vec<IpNet>,
-    /// The address that other nodes try first to reach this one; once per family. An interface or a network of this host,
-    /// such as eth1 or 10.0.0.0/8, stands for its address there, and is followed if that changes. Port 0 stands for the
-    /// bound one. [default: detected]
+    /// Address that other nodes try first to reach this node, once per address family. A local
+    /// interface or network, such as eth1 or 10.0.0.0/8, selects this host's address on it and
+    /// tracks changes. Port 0 means the bound port. [default: detected]
     #[arg(
         long,
         value_name = "ADDR:PORT|eth1|NETWORK",
@@ -91,9 +95,9 @@ pub(crate) struct AgentArgs {
         help_heading = "Network"
     )]
     pub(crate) advertise: Vec<HostAddress>,
-    /// Where to find first contacts: ip:port, host[:port], _service._proto.domain (SRV),
-    /// dns+name[:port], dnssrv+name or name@host[:port]; `none` turns seeding off (repeatable).
-    /// [default: $CLUSTER_DNS_NAME, else malla.local]
+    /// Seed to join the cluster through (repeatable): ip:port, host[:port], _service._proto.domain
+    /// (SRV), dns+name[:port], dnssrv+name or name@host[:port]; `none` disables seeding. [default:
+    /// $CLUSTER_DNS_NAME, else malla.local]
     #[arg(
         long,
         value_name = "SEED",
@@ -103,11 +107,12 @@ pub(crate) struct AgentArgs {
         help_heading = "Network"
     )]
     pub(crate) connect: Vec<Seed>,
-    /// Whether the agent is only ready after it has joined, or when its seeds resolve to itself alone. Turn it on if the seeds
-    /// list all running nodes, as on Kubernetes. Otherwise the agent also starts a cluster if no node runs at any seed.
+    /// Report ready only after the agent has joined, or when its seeds resolve only to itself.
+    /// Enable this if the seeds list all running nodes, as on Kubernetes. When disabled, the agent
+    /// also starts a new cluster if no node is running at any seed.
     #[arg(long, value_name = "BOOL", action = ArgAction::Set, default_value_t = false, help_heading = "Network")]
     pub(crate) require_seeds: bool,
-    /// The DNS server to ask instead of the system's (repeatable).
+    /// DNS server for resolving seeds, instead of the system resolver (repeatable).
     #[arg(
         long,
         value_name = "ADDR:PORT",
@@ -116,60 +121,64 @@ pub(crate) struct AgentArgs {
         help_heading = "Network"
     )]
     pub(crate) dns_server: Vec<SocketAddr>,
-    /// Whether to keep idle TCP connections to three members, and to accept those of others on the port that is used
-    /// for UDP. They show at once that a process has ended.
+    /// Keep idle TCP connections (lifelines) to three members, and accept lifelines on the same
+    /// port number as UDP. A closed lifeline reveals a process crash immediately.
     #[arg(long, value_name = "BOOL", action = ArgAction::Set, default_value_t = true, help_heading = "Network")]
     pub(crate) lifelines: bool,
 
     // Members
-    /// The preset of the failure detector: lan, fast, wan or local. Use the same on all nodes.
+    /// Failure detector preset: lan, fast, wan or local. Use the same preset on all nodes.
     #[arg(long, value_name = "PRESET", default_value_t, help_heading = "Members")]
     pub(crate) preset: Preset,
-    /// The maximum number of other members. Use the same value on all nodes, above the size of the
-    /// cluster. Further nodes are rejected. If other members let more in, the agent warns,
-    /// and lists up to twice as many. [default: 65536]
+    /// Maximum number of other members; further nodes are rejected. Use the same value on all
+    /// nodes, larger than the cluster size. If other members admit more, the agent logs a warning
+    /// and lists up to twice this number. [default: 65536]
     #[arg(long, value_name = "N", value_parser = values::member_count, help_heading = "Members")]
     pub(crate) max_members: Option<usize>,
-    /// How long members that are down are remembered. `chisme forget` does it at once, on all nodes. [default: 72h]
+    /// How long down members stay in the member list. `chisme forget` removes a member immediately,
+    /// on all nodes. [default: 72h]
     #[arg(long, value_name = "DURATION", value_parser = values::retention, help_heading = "Members")]
     pub(crate) forget_after: Option<Duration>,
 
     // Discovery
-    /// How long an agent that is cut off keeps answering with the instances that it knew last.
+    /// How long an isolated agent keeps serving its last known service instances.
     #[arg(long, value_name = "DURATION", value_parser = values::duration, default_value = "5m", help_heading = "Discovery")]
     pub(crate) stale_timeout: Duration,
-    /// How long the instances of a member that is down stay listed as critical, so that monitoring can alert.
+    /// How long the instances of a down member stay listed as critical, so that monitoring can
+    /// alert.
     #[arg(long, value_name = "DURATION", value_parser = values::duration, default_value = "1h", help_heading = "Discovery")]
     pub(crate) down_retention: Duration,
 
     // HTTP
-    /// The address for the HTTP API, with /ready and /metrics. Everybody who reaches it can read what the agent knows.
-    /// [default: none, only the Unix socket]
+    /// Address to serve the HTTP API on, including /ready and /metrics. Anyone who can reach it can
+    /// read the cluster state. [default: none, only the Unix socket]
     #[arg(long, value_name = "ADDR:PORT", value_parser = values::address, help_heading = "HTTP")]
     pub(crate) http: Option<SocketAddr>,
-    /// Whether clients of --http may change services and tags, connect to other nodes, and stop the agent.
+    /// Allow unauthenticated clients of --http to register services, publish messages and take
+    /// leadership across the cluster, and to stop the agent.
     #[arg(long, value_name = "BOOL", action = ArgAction::Set, default_value_t = false, help_heading = "HTTP")]
     pub(crate) http_write: bool,
 
     // DNS
-    /// The address at which programs find services by DNS, over UDP and TCP, such as 127.0.0.1:8600. [default: none]
+    /// Address to serve DNS service discovery on, over UDP and TCP, such as 127.0.0.1:8600.
+    /// [default: none]
     #[arg(long, value_name = "ADDR:PORT", value_parser = values::address, help_heading = "DNS")]
     pub(crate) dns: Option<SocketAddr>,
-    /// The domain of all names there, as in billing.service.chisme.internal.
+    /// Domain that the DNS server answers for, as in billing.service.chisme.internal.
     #[arg(long, value_name = "DOMAIN", value_parser = values::domain, default_value = "chisme.internal", help_heading = "DNS")]
     pub(crate) dns_domain: Domain,
-    /// How long clients may keep an answer, in whole seconds.
+    /// TTL of DNS answers, in whole seconds.
     #[arg(long, value_name = "DURATION", value_parser = values::dns_ttl, default_value = "0s", help_heading = "DNS")]
     pub(crate) dns_ttl: Duration,
 
     // Process
-    /// A TOML file with these settings.
+    /// TOML configuration file with agent settings.
     #[arg(long, value_name = "FILE", help_heading = "Process")]
     pub(crate) config: Option<PathBuf>,
-    /// Print events on stdout.
+    /// Print cluster events to stdout in this format.
     #[arg(long, value_name = "FORMAT", help_heading = "Process")]
     pub(crate) events: Option<EventFormat>,
-    /// The log level on stderr: off, error, warn, info, debug, trace, or target=level,...
+    /// Log level on stderr: off, error, warn, info, debug, trace, or target=level,...
     #[arg(
         long,
         value_name = "LEVEL",
@@ -178,7 +187,7 @@ pub(crate) struct AgentArgs {
         help_heading = "Process"
     )]
     pub(crate) log: Targets,
-    /// The directory for the Unix socket. [default: $XDG_RUNTIME_DIR/chisme, else
+    /// Directory for the agent's Unix socket. [default: $XDG_RUNTIME_DIR/chisme, else
     /// /run/user/UID/chisme, else /tmp/chisme-UID]
     #[arg(long, value_name = "DIR", help_heading = "Process")]
     pub(crate) runtime_dir: Option<PathBuf>,
@@ -207,10 +216,10 @@ pub(crate) enum EventFormat {
 }
 
 pub(super) const AGENT_EXAMPLES: &str = "\
-Where settings come from:
-  A flag is taken before its environment variable (CHISME_MAX_MEMBERS for --max-members), that before
-  the key in the configuration file (max_members), and that before the default. `chisme check` takes
-  the same settings, and shows where each comes from.
+Precedence:
+  A flag (--max-members) overrides its environment variable (CHISME_MAX_MEMBERS), which overrides
+  the configuration file (max_members), which overrides the default. `chisme check` accepts the
+  same settings and shows the source of each value.
 
 Configuration file (TOML):
   sname = \"node1\"
@@ -222,13 +231,13 @@ Configuration file (TOML):
   [[service]]
   name = \"billing\"
   port = 8080
-  version = \"2.3\"            # and id, address, tags, status, weight, metadata = { key = \"value\" }
+  version = \"2.3\"            # also: id, address, tags, status, weight, metadata = { key = \"value\" }
 
 Signals:
-  SIGTERM and Ctrl-C leave the cluster gracefully, a second one stops at once.
-  SIGHUP reads the seeds, tags and services of the configuration file and the cookies again.
-  Changed cookie files need no signal.
-  An agent leaves when its terminal closes, unless `nohup` or `setsid` has started it.
+  SIGTERM or Ctrl-C leaves the cluster gracefully; a second signal exits immediately.
+  SIGHUP reloads the cookies, and `encrypt`, the seeds, tags and services in the configuration file.
+  Cookie files are reloaded automatically when they change.
+  The agent leaves when its terminal closes, unless it was started with `nohup` or `setsid`.
 
 Examples:
   chisme agent --sname node1 --cookie-file ~/.chisme.cookie

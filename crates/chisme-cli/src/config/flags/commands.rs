@@ -1,4 +1,4 @@
-//! The list of all commands, with their help texts.
+//! Defines the `chisme` subcommands and their help texts.
 
 use std::path::PathBuf;
 
@@ -19,35 +19,35 @@ const TOP_HELP: &str = "\
 {usage-heading} {usage}
 
 \x1b[1;4mRun:\x1b[0m
-  agent        Run a node of a cluster in the foreground
-  check        Check the settings of an agent, and show where each comes from
-  run          Run a program as a service, or on one node at a time
-  demo         Watch a cluster form from DNS, lose a node, be cut in two and heal
+  agent        Run a cluster node in the foreground
+  check        Validate agent settings and show the source of each value
+  run          Run a program as a registered service, or under leader election
+  demo         Run a local demo cluster through a crash and a partition
 
-\x1b[1;4mAsk a running agent:\x1b[0m
-  connect      Connect to a peer; prints true or false
-  nodes        List the names of the other nodes
-  members      List all members: name, address, state, since when, address family
-  watch        Show members, services and events on a terminal, as they change
-  events       Print the events of the cluster
-  tags         List, set or remove the tags of the agent
-  services     List the services of all members; register, drain or deregister one here
+\x1b[1;4mQuery or control a running agent:\x1b[0m
+  connect      Join a peer's cluster; prints true or false
+  nodes        List the names of the other nodes that are up
+  members      List all members with their addresses and states
+  watch        Show a live view of members, services and events
+  events       Stream cluster events
+  tags         List, set or remove this node's tags
+  services     List all services; register, drain or deregister a local service
   instances    List the running instances of a service
-  leaders      List the jobs with their leaders and candidates
-  publish      Send a message to all members
-  subscribe    Print the messages of a topic, or run a command for each
-  ping         Measure the round trip to a member, through the cluster protocol
-  status       Show the state of the agent, its seeds, and what it rejects
-  keys         List the keys that the agent accepts, or revoke one
-  refresh      Look the seeds up now
-  forget       Tell all that a member which is down will not return
+  leaders      List jobs with their leaders and candidates
+  publish      Broadcast a message on a topic
+  subscribe    Print the messages on a topic, or run a command for each
+  ping         Measure the round-trip time to a member over the cluster protocol
+  status       Show the agent's state, seeds and rejected traffic
+  keys         List, rotate or revoke the cluster's keys
+  refresh      Re-resolve the seeds now
+  forget       Remove a failed member from the cluster for good
   leave        Leave the cluster and stop the agent
-  wait         Wait until enough members are up, or a service runs
+  wait         Wait until enough members are up and services are running
 
 \x1b[1;4mSet up:\x1b[0m
-  cookie       Create a strong cookie file
-  completions  Print completions for a shell
-  man          Write the manual pages into a directory
+  cookie       Generate a random cookie file
+  completions  Print a shell completion script
+  man          Write man pages to a directory
 
 {options}{after-help}";
 
@@ -58,11 +58,11 @@ const TOP_HELP: &str = "\
     version,
     help_template = TOP_HELP,
     disable_help_subcommand = true,
-    after_help = "Two nodes on one host, each in its own terminal, after `chisme cookie` has made a cookie:\n  \
+    after_help = "Example: run `chisme cookie` once, then start two nodes, each in its own terminal:\n  \
         chisme agent --sname node1 --cookie-file ~/.chisme.cookie\n  \
         chisme agent --sname node2 --cookie-file ~/.chisme.cookie\n\
-        and in a third:\n  chisme connect --node node2 node1@$(hostname -s)\n\n\
-        `chisme COMMAND --help` tells more and has an example."
+        Connect them from a third terminal:\n  chisme connect --node node2 node1@$(hostname -s)\n\n\
+        Run `chisme COMMAND --help` for details and examples."
 )]
 pub(crate) struct Cli {
     #[command(flatten)]
@@ -73,13 +73,13 @@ pub(crate) struct Cli {
 
 /// Selects one of the agents on this host. These flags may stand before a command or after it.
 #[derive(Args, Clone, Debug, Default)]
-#[command(next_help_heading = "Which agent")]
+#[command(next_help_heading = "Agent selection")]
 pub(crate) struct Target {
-    /// The agent to ask, name or name@host; needed only if several run on this host.
+    /// Agent to use, as name or name@host; required only if several agents run on this host.
     #[arg(long, value_name = "NAME", global = true)]
     pub(crate) node: Option<String>,
-    /// The directory with the sockets of this user's agents. [default: $XDG_RUNTIME_DIR/chisme,
-    /// else /run/user/UID/chisme, else /tmp/chisme-UID]
+    /// Directory that contains the agents' Unix sockets. [default: $XDG_RUNTIME_DIR/chisme, else
+    /// /run/user/UID/chisme, else /tmp/chisme-UID]
     #[arg(long, value_name = "DIR", global = true)]
     pub(crate) runtime_dir: Option<PathBuf>,
 }
@@ -87,68 +87,73 @@ pub(crate) struct Target {
 /// The arguments of `chisme subscribe`.
 #[derive(Args, Debug)]
 pub(crate) struct SubscribeArgs {
-    /// The topic.
+    /// Topic to subscribe to.
     #[arg(value_name = "TOPIC")]
     pub(crate) topic: String,
     /// Print one JSON object per line.
     #[arg(long, conflicts_with = "exec")]
     pub(crate) json: bool,
-    /// Run a shell command for each message, one after the other. It gets the content on stdin, and CHISME_EVENT (message or
-    /// missed), CHISME_TOPIC and CHISME_FROM. The first event is `missed`, because nobody knows what came before.
+    /// Run a shell command for each message, sequentially. The command receives the payload on
+    /// stdin, and the variables CHISME_EVENT (message or missed), CHISME_TOPIC and CHISME_FROM. The
+    /// first event is `missed`, because earlier messages are unknown.
     #[arg(long, value_name = "COMMAND")]
     pub(crate) exec: Option<String>,
 }
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Run a node of a cluster in the foreground.
+    /// Run a cluster node in the foreground.
     #[command(after_long_help = AGENT_EXAMPLES, after_help = "Example:\n  \
         chisme agent --sname node1 --cookie-file ~/.chisme.cookie --connect db.example.com\n\n\
-        `chisme agent --help` tells more.")]
+        Run `chisme agent --help` for details.")]
     Agent(Box<AgentArgs>),
-    /// Check the settings of an agent, and show where each comes from. Starts nothing.
+    /// Validate agent settings and show the source of each value, without starting an agent.
     #[command(after_help = "Example:\n  chisme check --config /etc/chisme/agent.toml")]
     Check(Box<AgentArgs>),
-    /// Run a program as a service, or on one node at a time. Its exit status is the one of the program.
+    /// Run a program as a registered service, or under leader election. Exits with the program's
+    /// exit status.
     #[command(after_help = "Example:\n  chisme run --service billing:9002 \\\n      \
         --check http://127.0.0.1:9002/healthz -- python3 billing.py\n  \
         chisme run --leader invoices --max-candidates 3 -- python3 invoices.py\n\n\
-        The service is registered when the check succeeds, and taken out while it fails. On SIGTERM the service drains \
-        before the program gets the signal.")]
+        The service is registered when the health check passes, and excluded from discovery while the check fails. On SIGTERM, the service drains \
+        before the program receives the signal.")]
     Run(Box<RunArgs>),
-    /// Run the program of `chisme run`, which calls this.
+    /// Supervise a program (used internally by `chisme run`).
     #[command(hide = true, after_help = "Example:\n  chisme guard 4711 -- python3 billing.py")]
     Guard {
-        /// The process id of `chisme run`.
+        /// Process ID of `chisme run`.
         #[arg(value_name = "PID")]
         parent: u32,
-        /// Become the program. The process id is that of the guard then.
+        /// Replace this process with the program. PID is then the supervisor's process ID.
         #[arg(long = "become")]
         becomes: bool,
-        /// The program is a leader, and must be gone before its successor starts.
+        /// The program is a leader, and must exit before its successor starts.
         #[arg(long)]
         leader: bool,
-        /// The program and its arguments.
+        /// Program to run, and its arguments.
         #[arg(value_name = "COMMAND", required = true, last = true)]
         command: Vec<String>,
     },
-    /// Wait until enough members are up, and services run. Exit status 1 if that takes too long.
+    /// Wait until enough members are up and the given services are running. Exits with status 1 on
+    /// timeout.
     #[command(after_help = "Example:\n  chisme wait --members 3 --service billing --timeout 1m")]
     Wait(WaitArgs),
-    /// Connect to a peer; prints true or false (and why, on stderr), exit status 0 or 1.
+    /// Join a peer's cluster. Prints true, or prints false and exits with status 1 (the reason goes
+    /// to stderr).
     #[command(after_help = "Examples:\n  chisme connect node1@myhost\n  \
         chisme connect 10.0.0.7:4747\n  chisme connect billing.default.svc.cluster.local\n  \
         chisme connect _chisme._udp.example.com")]
     Connect {
-        /// name@host[:port], ip:port, host[:port], _service._proto.domain (SRV), dns+name[:port]
-        /// or dnssrv+name.
+        /// Peer to contact: name@host[:port], ip:port, host[:port], _service._proto.domain (SRV),
+        /// dns+name[:port] or dnssrv+name.
         #[arg(value_name = "PEER", value_parser = values::peer)]
         peer: Seed,
     },
-    /// List the names of the other nodes, one per line.
+    /// List the names of the other nodes that are up, one per line.
     #[command(after_help = "Example:\n  chisme nodes --node node1")]
     Nodes,
-    /// List all members: name, address, state, since when, address family.
+    /// List all members with their addresses, state, time in that state, address family and
+    /// round-trip time.
     #[command(after_help = "Example:\n  \
         chisme members --json | jq -r '.[] | select(.state == \"down\") | .name'")]
     Members {
@@ -156,18 +161,19 @@ pub(crate) enum Command {
         #[arg(long)]
         json: bool,
     },
-    /// Show members, services and the latest events on a terminal, as they change, until q or Ctrl-C.
+    /// Show a live view of members, services and recent events in the terminal. Press q or Ctrl-C
+    /// to quit.
     #[command(after_help = "Example:\n  chisme watch\n\n\
-        Scripts follow the cluster by `chisme events --json` or `chisme instances NAME --watch --json`.")]
+        In scripts, use `chisme events --json` or `chisme instances NAME --watch --json`.")]
     Watch,
-    /// Show or change the tags of the agent's node, which all members see.
+    /// List, set or remove this node's tags, which are visible to all members.
     #[command(after_help = "Examples:\n  chisme tags set zone=eu-1 rack=b7\n  \
         chisme tags list\n  chisme tags unset rack")]
     Tags {
         #[command(subcommand)]
         command: TagsCommand,
     },
-    /// List the services of all members, in any status, or change those of the agent's node.
+    /// List the services of all members, in any status, or manage this node's services.
     #[command(after_help = "Examples:\n  \
         chisme services --json | jq -r '.[] | .service.name' | sort | uniq -c\n  \
         chisme services register billing --port 8080 --version 2.3\n  \
@@ -179,19 +185,19 @@ pub(crate) enum Command {
         #[arg(long)]
         json: bool,
     },
-    /// List the running instances of a service: that of the agent's node first, then the others in
-    /// random order, those on suspected members last. Exit status 1 if there is none.
+    /// List the running instances of a service: local instances first, then the rest in random
+    /// order, with those on suspected members last. Exits with status 1 if there are none.
     #[command(after_help = "Examples:\n  chisme instances billing\n  \
         chisme instances billing --json | jq -r '.[0].addrs[0]'\n  \
         chisme instances billing --watch")]
     Instances {
-        /// The service.
+        /// Service name.
         #[arg(value_name = "NAME", value_parser = values::service_name)]
         name: String,
         /// Print JSON.
         #[arg(long)]
         json: bool,
-        /// Print them again whenever they change, until Ctrl-C.
+        /// Print the list again whenever it changes, until Ctrl-C.
         #[arg(long)]
         watch: bool,
     },
@@ -202,7 +208,7 @@ pub(crate) enum Command {
         #[arg(long)]
         json: bool,
     },
-    /// Print events of the cluster, one per line, until Ctrl-C.
+    /// Stream cluster events, one per line, until Ctrl-C.
     #[command(
         after_help = "Example:\n  chisme events --json | jq -r 'select(.event == \"down\") | .peer'"
     )]
@@ -211,52 +217,55 @@ pub(crate) enum Command {
         #[arg(long)]
         json: bool,
     },
-    /// Send a message to all members. Exit status 1 if the node has not joined or is cut off, or if no member confirms the
-    /// message within 5 seconds.
+    /// Broadcast a message on a topic. Exits with status 1 if the node has not joined or is
+    /// isolated, or if no member confirms the message within 5 seconds.
     #[command(after_help = "Examples:\n  chisme publish cache user:42\n  \
         echo reload | chisme publish settings -")]
     Publish {
-        /// Its topic.
+        /// Topic to publish on.
         #[arg(value_name = "TOPIC")]
         topic: String,
-        /// Its content, a text of up to 16 KiB with the topic. `-` reads it from stdin.
+        /// Message payload as text, up to 16 KiB including the topic. `-` reads the payload from
+        /// stdin.
         #[arg(value_name = "DATA", allow_hyphen_values = true)]
         data: String,
     },
-    /// Print the messages of a topic, one per line with its sender, until Ctrl-C.
+    /// Print each message on a topic with its sender, one per line, until Ctrl-C.
     #[command(after_help = "Examples:\n  chisme subscribe cache --json\n  \
         chisme subscribe settings --exec 'test $CHISME_EVENT = missed || cat > /etc/billing.json'\n\n\
-        If messages do not arrive, a line on stderr says so, with --json an event `missed`. This command goes on when the \
-        agent has started again.")]
+        Missed messages are reported on stderr, or as a `missed` event with --json. The subscription resumes after the \
+        agent restarts.")]
     Subscribe(SubscribeArgs),
-    /// Measure the round trip to a member, through the cluster protocol.
+    /// Measure the round-trip time to a member over the cluster protocol.
     #[command(after_help = "Example:\n  chisme ping node2@myhost")]
     Ping {
-        /// The member, name@host.
+        /// Member to ping, as name@host.
         #[arg(value_name = "NAME")]
         name: NodeName,
     },
-    /// Tell all members that one which is down will not return, for example because its host is gone for good.
+    /// Remove a failed member from the cluster for good, for example after its host was
+    /// decommissioned.
     ///
-    /// It counts as left from then on, so `chisme keys rotate` does not wait for it. Without this, it is forgotten after 72
-    /// hours.
+    /// The member must be down. All members then treat it as left, so `chisme keys rotate` does not
+    /// wait for it. Otherwise a down member is removed after --forget-after (72 hours by default).
     #[command(after_help = "Example:\n  chisme forget node2@myhost")]
     Forget {
-        /// The member, name@host.
+        /// Down member to remove, as name@host.
         #[arg(value_name = "NAME")]
         name: NodeName,
     },
     /// Leave the cluster and stop the agent.
     #[command(after_help = "Example:\n  chisme leave --node node1")]
     Leave,
-    /// Show the state of the agent, the last DNS answers for its seeds, and what it rejects.
+    /// Show the agent's state, the latest DNS results for its seeds, and rejected traffic.
     #[command(after_help = "Example:\n  chisme status --json | jq .rejections")]
     Status {
         /// Print JSON.
         #[arg(long)]
         json: bool,
     },
-    /// List the keys of the cluster, or change them. Each is derived from a cookie; its id reveals nothing about it.
+    /// List, rotate or revoke the cluster's keys. Each key is derived from a cookie; its ID does
+    /// not disclose the cookie.
     #[command(
         after_help = "Examples:\n  chisme keys\n  chisme keys rotate\n  chisme keys revoke 8157f998"
     )]
@@ -267,33 +276,34 @@ pub(crate) enum Command {
         #[arg(long)]
         json: bool,
     },
-    /// Look the seeds up now, without waiting for the next scheduled look-up.
+    /// Re-resolve the seeds now instead of waiting for the next scheduled lookup.
     #[command(after_help = "Example:\n  chisme refresh")]
     Refresh,
-    /// Create a strong cookie file (64 random hexadecimal digits, mode 0400).
+    /// Generate a random cookie file (64 hexadecimal digits, mode 0400).
     #[command(after_help = "Example:\n  chisme cookie && scp -p ~/.chisme.cookie otherhost:")]
     Cookie {
-        /// The file to create. It must not exist yet. [default: ~/.chisme.cookie]
+        /// File to create; it must not already exist. [default: ~/.chisme.cookie]
         #[arg(long, short, value_name = "FILE", env = "CHISME_COOKIE_OUTPUT")]
         output: Option<PathBuf>,
     },
-    /// Print completions for a shell.
+    /// Print a shell completion script.
     #[command(after_help = "Example:\n  \
         chisme completions bash > ~/.local/share/bash-completion/completions/chisme")]
     Completions {
-        /// The shell.
+        /// Shell to generate completions for.
         #[arg(value_name = "SHELL")]
         shell: clap_complete::Shell,
     },
-    /// Write the manual pages into a directory.
+    /// Write man pages to a directory.
     #[command(after_help = "Example:\n  \
         chisme man ~/.local/share/man/man1 && man chisme-agent")]
     Man {
-        /// The directory. It is created if it is missing.
+        /// Output directory, created if missing.
         #[arg(value_name = "DIR")]
         dir: PathBuf,
     },
-    /// Watch a cluster form from DNS, lose a node, be cut in two and heal; needs no configuration.
+    /// Run a local demo cluster that forms from DNS, detects a crash and heals a partition. Needs
+    /// no configuration.
     #[command(after_help = "Example:\n  chisme demo")]
     Demo,
 }

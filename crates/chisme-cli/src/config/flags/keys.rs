@@ -1,4 +1,4 @@
-//! The commands about keys.
+//! Defines the subcommands and flags of `chisme keys`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -9,43 +9,48 @@ use clap::Subcommand;
 /// `chisme keys`
 #[derive(Debug, Subcommand)]
 pub(crate) enum KeysCommand {
-    /// Change the cookie of the whole cluster: add a key, use it, and reject all others.
+    /// Rotate the cookie across the cluster: add a new key, switch to it, then revoke all other
+    /// keys.
     ///
-    /// Each step waits until all members have confirmed it, including those that are down or left in the last minute. If
-    /// one does not confirm, the command fails and says what to do. The members save the new cookie in their cookie files.
-    /// Those that cannot are listed at the end.
+    /// Each step waits for confirmation from every member, including members that are down or left
+    /// within the last minute. If a member does not confirm, the command fails and explains how to
+    /// recover. Members save the new cookie to their cookie files; members that cannot are listed
+    /// at the end.
     #[command(after_help = "Examples:\n  chisme keys rotate\n  \
         chisme cookie --output new && chisme keys rotate --cookie-file new")]
     Rotate {
-        /// The new cookie; `-` is the standard input. Without this, it is random, and the agent must be able to save it.
+        /// File with the new cookie; `-` reads stdin. By default a random cookie is generated, and
+        /// the agent must be able to save it.
         #[arg(long, value_name = "FILE")]
         cookie_file: Option<PathBuf>,
-        /// How long each step may take. Members that do not answer are waited for at least 5 seconds.
+        /// Timeout for each step. Unresponsive members get at least 5 seconds.
         #[arg(long, value_name = "DURATION", default_value = "1m", value_parser = super::values::duration)]
         timeout: Duration,
-        /// Go on without members that are down, have just left, or do not confirm a step in time. They need the new cookie to come back.
+        /// Continue without members that are down, have just left, or do not confirm a step in
+        /// time. Those members need the new cookie to rejoin.
         #[arg(long)]
         without_missing: bool,
     },
-    /// List the keys, and how many members use each.
+    /// List the cluster's keys and how many members use each key.
     #[command(after_help = "Example:\n  chisme keys list --json")]
     List {
         /// Print JSON.
         #[arg(long)]
         json: bool,
     },
-    /// Make all members reject a key from now on, because its cookie has leaked or no member uses it any more.
+    /// Revoke a key on all members, for example because its cookie has leaked or is no longer used.
     #[command(
         after_help = "Examples:\n  chisme keys revoke 8157f998\n  chisme keys revoke --others"
     )]
     Revoke {
-        /// The id of the key, as `chisme keys` shows it.
+        /// ID of the key to revoke, as shown by `chisme keys`.
         #[arg(value_name = "KEY", required_unless_present = "others")]
         key: Option<KeyId>,
-        /// Reject all keys but the one that all members seal with.
+        /// Revoke all keys except the one that all members use for sending.
         #[arg(long, conflicts_with = "key")]
         others: bool,
-        /// Go on although members are down or have just left. They need another cookie to come back.
+        /// Continue even if members are down or have just left. Those members need a current cookie
+        /// to rejoin.
         #[arg(long)]
         without_missing: bool,
     },

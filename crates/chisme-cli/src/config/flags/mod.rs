@@ -1,11 +1,15 @@
-//! The command line. `commands` lists all commands, and each group of commands has a file for its flags.
+//! Defines the command line. `commands` lists the subcommands, and each command group has a module
+//! for its flags.
 //!
-//! `agent` has the settings of an agent, `parser` reads a command line, and `values` parses single values.
+//! `agent` defines the agent's settings, `parser` parses a command line, and `values` parses
+//! individual values.
 
 mod agent;
 mod commands;
 mod keys;
 mod parser;
+#[cfg(test)]
+mod reference;
 mod run;
 mod services;
 mod tags;

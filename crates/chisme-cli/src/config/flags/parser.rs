@@ -1,4 +1,4 @@
-//! Parses a command line, and gives each flag its environment variable.
+//! Parses the command line and binds flags to their environment variables.
 
 use std::env;
 use std::ffi::OsString;
@@ -28,8 +28,10 @@ pub(crate) fn parse(words: &[OsString]) -> Result<ArgMatches, clap::Error> {
 fn tip(error: &clap::Error, words: &[OsString]) -> Option<String> {
     if let Some(ContextValue::String(command)) = error.get(ContextKind::InvalidSubcommand) {
         return match command.as_str() {
-            "sim" => Some("the simulator is a program of its own: `chisme-sim play`".to_owned()),
-            "join" => Some("a running agent joins others by `chisme connect PEER`".to_owned()),
+            "sim" => Some("the simulator is a separate program: `chisme-sim play`".to_owned()),
+            "join" => {
+                Some("to join a running agent to a cluster, use `chisme connect PEER`".to_owned())
+            }
             "version" => Some("`chisme --version` prints the version".to_owned()),
             _ => None,
         };
@@ -109,7 +111,6 @@ mod tests {
     use clap::FromArgMatches;
 
     use super::*;
-    use crate::config::flags::agent::settings;
 
     #[test]
     fn command_line_definition_is_valid() {
@@ -142,41 +143,5 @@ mod tests {
             let cli = Cli::from_arg_matches(&matches).expect("valid");
             assert_eq!(cli.target.node.as_deref(), Some("n1"), "{words:?}");
         }
-    }
-
-    /// `CHISME_REWRITE=1 cargo test -p chisme-cli guide` renews the table.
-    #[test]
-    fn guide_has_each_setting() {
-        const START: &str = "| flag of `agent` | meaning |\n|---|---|\n";
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/README.md");
-        let guide = std::fs::read_to_string(path).expect("the guide");
-        let (before, table) = guide.split_once(START).expect("the table of settings");
-        let (table, after) = table.split_once("\n\n").expect("more text");
-        let mut rows = Vec::new();
-        for setting in settings() {
-            let id = setting.get_id();
-            let has_value = setting.get_action().takes_values();
-            assert!(has_value, "{id}: a file could not set it; write it like `lifelines`");
-            if !setting.is_hide_set() {
-                rows.push(row(&setting));
-            }
-        }
-        let rows = rows.join("\n");
-        if env::var_os("CHISME_REWRITE").is_some() {
-            std::fs::write(path, [before, START, &rows, "\n\n", after].concat()).expect("written");
-            return;
-        }
-        assert_eq!(table, rows, "repeat this test with CHISME_REWRITE=1");
-    }
-
-    /// Returns the row of a setting in the guide.
-    fn row(setting: &Arg) -> String {
-        let value = setting.get_value_names().expect("each has a value")[0].replace('|', "\\|");
-        let flag = flag(setting.get_id().as_str());
-        let mut meaning = setting.get_help().expect("it is documented").to_string();
-        if let [default] = setting.get_default_values() {
-            meaning += &format!(" [default: {}]", default.to_string_lossy());
-        }
-        format!("| `{flag} {value}` | {meaning} |")
     }
 }

@@ -1,4 +1,4 @@
-//! The commands that run beside a program: `run` and `wait`.
+//! Defines the flags of `chisme run` and `chisme wait`.
 
 use std::time::Duration;
 
@@ -12,27 +12,30 @@ use super::values;
 /// `chisme run`
 #[derive(Args, Debug)]
 pub(crate) struct RunArgs {
-    /// The name of the service, and the port where it listens.
+    /// Service name to register, and the port that the program listens on.
     #[arg(long, value_name = "NAME:PORT", value_parser = values::service_and_port)]
-    #[arg(required_unless_present = "leader")]
+    #[arg(required_unless_present_any = ["leader", "max_candidates"])]
     pub(crate) service: Option<(String, u16)>,
-    /// Run the program only while this node is the leader of the job.
+    /// Run the program only while this node is the elected leader of JOB.
     #[arg(long, value_name = "JOB", value_parser = values::service_name, requires = "max_candidates")]
     pub(crate) leader: Option<String>,
-    /// The most candidates for the job that can run at once. The leader needs a majority of this number.
+    /// Maximum number of candidates for the job that can run at the same time. A leader needs a
+    /// majority of this number.
     #[arg(long, value_name = "N", requires = "leader")]
     #[arg(value_parser = RangedU64ValueParser::<usize>::new().range(1..=MAX_PARTICIPANTS as u64))]
     pub(crate) max_candidates: Option<usize>,
-    /// How long a leader's program may take to end after SIGTERM. Then it is killed, and the next candidate takes over.
+    /// How long a leader's program may take to exit after SIGTERM before it is killed and the next
+    /// candidate takes over.
     #[arg(long, value_name = "TIME", default_value = "10s", requires = "leader", value_parser = values::duration)]
     pub(crate) stop_timeout: Duration,
     #[command(flatten)]
     pub(crate) instance: InstanceArgs,
-    /// How long the program keeps running after SIGTERM has drained the service, so that proxies and DNS caches follow. A
-    /// second signal ends the wait. [default: 5s plus the agent's --dns-ttl]
+    /// How long the program keeps running after SIGTERM drains the service, so that proxies and DNS
+    /// caches can catch up. A second signal skips the wait. [default: 5s plus the agent's
+    /// --dns-ttl]
     #[arg(long, value_name = "TIME", value_parser = values::duration)]
     pub(crate) drain: Option<Duration>,
-    /// The program and its arguments.
+    /// Program to run, and its arguments.
     #[arg(value_name = "COMMAND", required = true, last = true)]
     pub(crate) command: Vec<String>,
     #[command(flatten)]
@@ -42,13 +45,13 @@ pub(crate) struct RunArgs {
 /// `chisme wait`
 #[derive(Args, Debug)]
 pub(crate) struct WaitArgs {
-    /// How many members must be up, the agent's node included.
+    /// Minimum number of members that must be up, including this node.
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub(crate) members: usize,
-    /// A service that must run on some member (repeatable).
+    /// Service that must have a running instance on some member (repeatable).
     #[arg(long, value_name = "NAME", value_parser = values::service_name)]
     pub(crate) service: Vec<String>,
-    /// How long to wait.
+    /// Maximum time to wait.
     #[arg(long, value_name = "TIME", default_value = "1m", value_parser = values::duration)]
     pub(crate) timeout: Duration,
 }

@@ -1,4 +1,4 @@
-//! The commands about services, and the flags of a health check.
+//! Defines the subcommands of `chisme services`, and the instance and health check flags.
 
 use std::num::NonZeroU16;
 use std::time::Duration;
@@ -13,35 +13,37 @@ use crate::api::health_check::{Check, CheckPlan};
 /// `chisme services`
 #[derive(Debug, Subcommand)]
 pub(crate) enum ServicesCommand {
-    /// Register a service on the agent's node, or replace it.
+    /// Register a service on this node, or replace its registration.
     #[command(after_help = "Example:\n  \
         chisme services register billing --port 8080 --version 2.3 --meta proto=grpc")]
     Register(Box<RegisterArgs>),
-    /// Change the status of a service: starting, running, draining or paused.
+    /// Set the status of a local service: starting, running, draining or paused.
     #[command(after_help = "Example:\n  chisme services status billing paused")]
     Status {
-        /// The id of the service, which is its name by default.
+        /// Service ID, which defaults to the service name.
         #[arg(value_name = "ID", value_parser = values::service_id)]
         name: String,
-        /// starting, running, draining or paused. Other nodes use only running ones.
+        /// New status: starting, running, draining or paused. Other nodes use only running
+        /// instances.
         #[arg(value_name = "STATUS")]
         status: ServiceStatus,
     },
-    /// Stop new work for a service: the same as `status NAME draining`.
+    /// Drain a local service so that it receives no new work. Equivalent to `chisme services status
+    /// ID draining`.
     #[command(after_help = "Example:\n  chisme services drain billing")]
     Drain {
-        /// The id of the service, which is its name by default.
+        /// Service ID, which defaults to the service name.
         #[arg(value_name = "ID", value_parser = values::service_id)]
         name: String,
-        /// If the agent restarts, a service with a check or a lease gets work again. For a hook that also runs when only the
-        /// agent stops.
+        /// End the drain when the agent restarts, if the service has a health check or a lease. Use
+        /// this in a stop hook that also runs when only the agent stops.
         #[arg(long)]
         until_restart: bool,
     },
-    /// Deregister a service.
+    /// Deregister a local service.
     #[command(after_help = "Example:\n  chisme services deregister billing")]
     Deregister {
-        /// The id of the service, which is its name by default.
+        /// Service ID, which defaults to the service name.
         #[arg(value_name = "ID", value_parser = values::service_id)]
         name: String,
     },
@@ -50,21 +52,23 @@ pub(crate) enum ServicesCommand {
 /// `chisme services register`
 #[derive(Args, Debug)]
 pub(crate) struct RegisterArgs {
-    /// The service: letters, digits, _ - . / and #.
+    /// Service name: letters, digits, _ - . / and #.
     #[arg(value_name = "NAME", value_parser = values::service_name)]
     pub(crate) name: String,
-    /// The port where it listens.
+    /// Port that the service listens on.
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     pub(crate) port: u16,
     #[command(flatten)]
     pub(crate) instance: InstanceArgs,
-    /// Its weight in weighted selection, relative to the other instances; 0 means never.
+    /// Weight relative to other instances in weighted selection; 0 excludes the instance from
+    /// weighted selection.
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub(crate) weight: u16,
-    /// starting, running, draining or paused.
+    /// Initial status: starting, running, draining or paused.
     #[arg(long, value_name = "STATUS", default_value = "running")]
     pub(crate) status: ServiceStatus,
-    /// Keep the service registered until this command ends, however it ends.
+    /// Stay in the foreground and keep the service registered until this command exits or is
+    /// killed.
     #[arg(long)]
     pub(crate) hold: bool,
     #[command(flatten)]
@@ -74,19 +78,19 @@ pub(crate) struct RegisterArgs {
 /// What describes an instance, besides its name and port.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct InstanceArgs {
-    /// Tells this instance from others on the same node. [default: the name]
+    /// Instance ID, to distinguish instances on the same node. [default: the service name]
     #[arg(long, value_name = "ID", value_parser = values::service_id)]
     id: Option<String>,
-    /// An IP address or a host name, if the service is not at the address of the node.
+    /// IP address or host name of the service, if it differs from the node's address.
     #[arg(long, value_name = "HOST", default_value = "", hide_default_value = true)]
     address: String,
-    /// A tag that selects the instance in DNS and in the Consul API (repeatable).
+    /// Tag for selecting the instance in DNS and the Consul API (repeatable).
     #[arg(long, value_name = "TAG")]
     tag: Vec<String>,
-    /// Free text, such as 2.3.1.
+    /// Service version as free text, such as 2.3.1.
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     version: String,
-    /// Free text by key (repeatable).
+    /// Metadata entry for the instance (repeatable).
     #[arg(long, value_name = "KEY=VALUE", value_parser = values::pair)]
     meta: Vec<(String, String)>,
 }
@@ -104,28 +108,30 @@ impl InstanceArgs {
     }
 }
 
-/// How an agent finds out whether a service works.
+/// The health check flags.
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Health check")]
 pub(crate) struct CheckArgs {
-    /// http(s)://HOST:PORT/PATH, tcp://HOST:PORT, grpc://HOST:PORT[/SERVICE], exec:COMMAND, or `port` for the published
-    /// address. The agent runs it, and takes the service out while it fails.
+    /// Health check that the agent runs: http(s)://HOST:PORT/PATH, tcp://HOST:PORT,
+    /// grpc://HOST:PORT[/SERVICE], exec:COMMAND, or `port` for the published address. The instance
+    /// is excluded from discovery while the check fails.
     #[arg(long, value_name = "CHECK")]
     check: Option<Check>,
-    /// How soon the agent notices that the service has stopped to work, even if it hangs.
+    /// Time within which the health check detects a failed service, even if the service hangs.
     #[arg(long, value_name = "TIME", default_value = "2s", requires = "check")]
     #[arg(value_parser = values::duration)]
     interval: Duration,
-    /// A check that takes longer has failed. [default: 1s, or half of a shorter --interval]
+    /// Timeout for a single health check. [default: 1s, or half of a shorter --interval]
     #[arg(long, value_name = "TIME", requires = "check", value_parser = values::duration)]
     check_timeout: Option<Duration>,
-    /// Accept any certificate in an https check. Otherwise it must be trusted by the system, or by $SSL_CERT_FILE of the agent.
+    /// Skip certificate verification in https checks. By default the certificate must be trusted by
+    /// the system or by the agent's $SSL_CERT_FILE.
     #[arg(long, requires = "check")]
     tls_skip_verify: bool,
-    /// How many checks in a row must succeed until the service runs.
+    /// Consecutive successful checks before the service counts as running.
     #[arg(long, value_name = "N", default_value = "1", requires = "check")]
     rise: NonZeroU16,
-    /// How many checks in a row must fail until the service is taken out.
+    /// Consecutive failed checks before the service is excluded from discovery.
     #[arg(long, value_name = "N", default_value = "1", requires = "check")]
     fall: NonZeroU16,
 }

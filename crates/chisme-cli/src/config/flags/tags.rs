@@ -1,4 +1,4 @@
-//! The commands about tags.
+//! Defines the subcommands of `chisme tags`.
 
 use clap::Subcommand;
 
@@ -7,28 +7,28 @@ use super::values;
 /// `chisme tags`
 #[derive(Debug, Subcommand)]
 pub(crate) enum TagsCommand {
-    /// Add tags, or change their values. Other tags stay, unless --replace is given.
+    /// Add or update tags on this node. Other tags are kept unless --replace is given.
     #[command(after_help = "Examples:\n  chisme tags set zone=eu-1 rack=b7\n  \
         chisme tags set --replace zone=eu-1")]
     Set {
         /// Remove all other tags.
         #[arg(long)]
         replace: bool,
-        /// A key and its value.
+        /// Tags to set, such as zone=eu-1.
         #[arg(value_name = "KEY=VALUE", required = true, value_parser = values::pair)]
         tags: Vec<(String, String)>,
     },
-    /// List the tags of the agent's node. `chisme members --json` has those of the others.
+    /// List this node's tags. Use `chisme members --json` for the tags of other members.
     #[command(after_help = "Example:\n  chisme tags list --json")]
     List {
         /// Print JSON.
         #[arg(long)]
         json: bool,
     },
-    /// Remove tags.
+    /// Remove tags from this node.
     #[command(after_help = "Example:\n  chisme tags unset zone")]
     Unset {
-        /// The keys of the tags.
+        /// Keys of the tags to remove.
         #[arg(value_name = "KEY", required = true)]
         keys: Vec<String>,
     },

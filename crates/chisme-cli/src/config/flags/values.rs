@@ -1,4 +1,4 @@
-//! Parses values for which the errors of the standard library do not say what is allowed.
+//! Parses flag values, with errors that state what is allowed.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -40,7 +40,7 @@ pub(super) fn seed(text: &str) -> Result<Seed, ParseSeedError> {
 /// Parses a peer to connect to: a seed, except for `none`.
 pub(super) fn peer(text: &str) -> Result<Seed, String> {
     if text == "none" {
-        return Err("\"none\" stands for no seeds, it is no peer".to_owned());
+        return Err("\"none\" disables seeding and is not a peer".to_owned());
     }
     text.parse().map_err(|problem: ParseSeedError| problem.to_string())
 }
@@ -62,7 +62,7 @@ pub(super) fn domain(text: &str) -> Result<Domain, String> {
 pub(super) fn dns_ttl(text: &str) -> Result<Duration, String> {
     match parse_duration(text) {
         Ok(time) if time.subsec_nanos() == 0 && time <= MAX_DNS_TTL => Ok(time),
-        _ => Err("expected a time in whole seconds up to a day, such as 5s".to_owned()),
+        _ => Err("expected a duration in whole seconds up to one day, such as 5s".to_owned()),
     }
 }
 
@@ -109,7 +109,7 @@ pub(super) fn service_and_port(text: &str) -> Result<(String, u16), String> {
     let name = service_name(name).map_err(|problem| problem.to_string())?;
     match port.parse() {
         Ok(port) if port > 0 => Ok((name, port)),
-        _ => Err(format!("{port:?} is no port: expected a number from 1 to 65535")),
+        _ => Err(format!("{port:?} is not a port: expected a number from 1 to 65535")),
     }
 }
 
@@ -117,7 +117,7 @@ pub(super) fn service_and_port(text: &str) -> Result<(String, u16), String> {
 pub(super) fn pair(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
-        _ => Err(format!("{text:?} is no pair: expected KEY=VALUE, as in zone=eu-1")),
+        _ => Err(format!("{text:?} is not a key-value pair: expected KEY=VALUE, as in zone=eu-1")),
     }
 }
 

@@ -1,7 +1,8 @@
 //! Merges and validates the settings of an agent.
 //!
-//! [`AgentArgs`] has each setting with its type, and clap takes a flag before its environment variable. This module adds the
-//! configuration file, and checks what depends on several settings or on this host. It starts nothing and opens no socket.
+//! [`AgentArgs`] holds the typed settings, and clap gives flags precedence over environment
+//! variables. This module merges in the configuration file and runs the checks that depend on
+//! several settings or on this host. It starts nothing and opens no socket.
 
 pub(crate) mod origin;
 mod record;
@@ -68,7 +69,7 @@ impl Settings {
         let (args, matches) = parse(&sources.all_words(), &sources)?;
         if args.accept_cookie_file.len() > MAX_ACCEPTED_COOKIES {
             return Err(UsageError::new(format!(
-                "{}: at most {MAX_ACCEPTED_COOKIES} further cookies are accepted",
+                "{}: at most {MAX_ACCEPTED_COOKIES} additional cookies are accepted",
                 sources.origin("accept_cookie_file")
             )));
         }
@@ -161,7 +162,7 @@ fn node_name(args: &AgentArgs, sources: &Sources) -> Result<NodeName, UsageError
         return Ok(long.clone());
     }
     Err(UsageError::new(format!(
-        "{short_origin} \"{short}\" and {long_origin} \"{long}\": a node has one name, short or long; give one of them"
+        "{short_origin} \"{short}\" and {long_origin} \"{long}\": a node has one name, short or long; set only one"
     )))
 }
 
@@ -207,7 +208,7 @@ fn seeds(args: &AgentArgs, sources: &Sources) -> Result<Vec<String>, UsageError>
     if seeds.iter().any(|seed| seed == "none") {
         let origin = sources.origin("connect");
         return Err(UsageError::new(format!(
-            "{origin}: \"none\" stands alone, but other seeds are given too"
+            "{origin}: \"none\" cannot be combined with other seeds"
         )));
     }
     if seeds.len() > MAX_SEEDS {

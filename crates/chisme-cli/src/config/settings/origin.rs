@@ -1,4 +1,5 @@
-//! Where the value of a setting comes from, and which origin takes precedence: flag, environment variable, file or default.
+//! Tracks the source of each setting and its precedence: flag, environment variable, file or
+//! default.
 
 use std::error::Error as _;
 use std::ffi::OsString;
@@ -59,7 +60,7 @@ impl Sources {
             (None, Some(ContextValue::Strings(valid))) if !valid.is_empty() => {
                 format!("expected {}", valid.join(" or "))
             }
-            _ => "it needs a value".to_owned(),
+            _ => "a value is required".to_owned(),
         };
         UsageError::new(format!("{}: {value:?}: {reason}", self.origin(&key)))
     }

@@ -1,4 +1,4 @@
-//! Checks the tags and services of the configuration file.
+//! Validates the tags and services in the configuration file.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ pub(super) fn record(file: &ConfigFile) -> Result<(Record, BTreeMap<String, Offe
         let name = table.id.as_ref().unwrap_or(&table.name);
         if record.services.contains_key(name) {
             return Err(UsageError::new(format!(
-                "`service` in {path}: {name:?} stands there twice: give each instance an `id`"
+                "`service` in {path}: {name:?} is defined twice: give each instance an `id`"
             )));
         }
         let offer = offer(table);
@@ -90,11 +90,11 @@ mod tests {
     fn invalid_tag_or_service_is_quoted() {
         for (text, part) in [
             ("[tags]\n'a b' = 'x'\n", "`tags` in "),
-            ("[tags]\n'a b' = 'x'\n", "\"a b\" is no tag: ' ' is not allowed"),
-            ("[[service]]\nname = 'b!'\nport = 1\n", "\"b!\" is no name of a service"),
+            ("[tags]\n'a b' = 'x'\n", "\"a b\" is not a valid tag: ' ' is not allowed"),
+            ("[[service]]\nname = 'b!'\nport = 1\n", "\"b!\" is not a valid service name"),
             (
                 "[[service]]\nname = 'b'\nport = 1\nstatus = 'up'\n",
-                "\"up\" is none of starting, running, draining, paused",
+                "\"up\" is not one of starting, running, draining, paused",
             ),
             ("[[service]]\nname = 'b'\nport = 1\n[[service]]\nname = 'b'\nport = 2\n", "twice"),
             ("[[service]]\nname = 'b'\n", "missing field `port`"),

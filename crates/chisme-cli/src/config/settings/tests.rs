@@ -69,7 +69,7 @@ fn none_turns_seeding_off() {
     assert!(seeds(&["none"]).is_ok_and(|settings| settings.seeds.is_empty()));
     let several = seeds(&["x.y", "10.0.0.7:4747", "--connect", "z.y"]);
     assert!(several.is_ok_and(|settings| settings.seeds == ["x.y", "10.0.0.7:4747", "z.y"]));
-    assert!(refused(&["--sname", "n@a", "--connect", "none", "x.y"]).contains("stands alone"));
+    assert!(refused(&["--sname", "n@a", "--connect", "none", "x.y"]).contains("be combined"));
 }
 
 #[test]
@@ -100,7 +100,7 @@ fn invalid_setting_is_quoted_with_origin() {
     }
     for flag in ["--cookie-file", "--accept-cookie-file", "--config", "--runtime-dir"] {
         let error = refused(&["--sname", "n@a", flag, ""]);
-        assert!(error.starts_with(flag) && error.contains("needs a value"), "{error}");
+        assert!(error.starts_with(flag) && error.contains("value is required"), "{error}");
     }
     let error = refused(&["--sname", "n@a", "--bind", "10.0.0.7:1", "--bind", "10.0.0.8:1"]);
     assert!(error.starts_with("--bind: 10.0.0.8:1 is a second address"), "{error}");

@@ -1,4 +1,4 @@
-//! The handlers of `/v1/agent` and `/v1/status`: what is registered at this agent, and the changes of that.
+//! The handlers of `/v1/agent` and `/v1/status`: list and change the services and checks registered on this agent.
 
 use std::collections::BTreeMap;
 
@@ -47,7 +47,7 @@ pub(crate) struct Note {
     note: String,
 }
 
-/// As in Consul: the name of the node, and that of the cluster as a datacenter.
+/// Consul-compatible: the node name, and the cluster name as the datacenter.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/agent/self",
     responses((status = 200, description = "The agent", body = AgentSelf)),

@@ -1,8 +1,8 @@
 //! Consul's blocking queries: a request waits until its response would change.
 //!
-//! Each answer has an index. A client that sends it with its next request gets the next answer when there is another one.
-//! Consul counts its writes. Here the low bits of an index are a hash of the answer, so the agent remembers nothing about its
-//! clients. The high bits are the time, because some clients ignore an answer whose index has not grown.
+//! Each response has an index. A request that carries this index blocks until the response differs. Consul's index counts
+//! writes. Here the low bits are a hash of the response, so the agent keeps no per-client state. The high bits are the time,
+//! because some clients ignore a response whose index has not increased.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;

@@ -21,7 +21,7 @@ use crate::http::service_entries::keys;
 
 type Answer = Result<Response, catalog::Unavailable>;
 
-/// As in Consul: the names of all services, with the tags of their instances.
+/// Consul-compatible: the names of all services, with the tags of their instances.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/catalog/services",
     params(ConsulQuery),
@@ -38,7 +38,7 @@ pub(crate) async fn service_names(
     Ok(with_index(index, Json(tags_by_service(&snapshot, &query))))
 }
 
-/// As in Consul: the instances of a service in any status, those in doubt last.
+/// Consul-compatible: the instances of a service in any status, with those that may not respond last.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/catalog/service/{name}",
     params(("name" = String, Path, description = "The name of the service. It may contain slashes."), ConsulQuery),

@@ -1,7 +1,7 @@
-//! The checks that Consul clients have registered at this agent.
+//! The health checks that Consul clients have registered on this agent.
 //!
-//! A service may have several, and those without a service apply to all services of the node. The registry gets a [`Hold`] from
-//! them: in maintenance, or if a check is critical.
+//! A service may have several checks, and a check without a service applies to all services of the node. Maintenance mode or a
+//! critical check puts a [`Hold`] on the service in the registry.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -70,7 +70,7 @@ pub(super) enum CheckError {
     NoTtl(String),
     #[error("this agent has no service {0:?} for the check")]
     NoService(String),
-    #[error("an agent has at most {MAX_CHECKS} checks")]
+    #[error("an agent can have at most {MAX_CHECKS} checks")]
     TooMany,
     #[error(transparent)]
     Service(#[from] ServiceError),

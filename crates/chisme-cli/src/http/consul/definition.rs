@@ -1,7 +1,7 @@
-//! Reads Consul's service and check definitions, and translates them.
+//! Parses Consul service and check definitions, and translates them to chisme's.
 //!
-//! Consul ignores the case of field names, and clients rely on that. A field that would change what a check means is refused
-//! if the agent cannot honour it.
+//! Consul ignores the case of field names, and clients rely on that. An unsupported field is rejected if it would change the
+//! meaning of a check.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -258,7 +258,10 @@ impl CheckDefinition {
 
     fn kind(&self) -> Result<CheckKind, String> {
         if Self::SCRIPT.iter().any(|field| self.others.contains_key(*field)) {
-            return Err("script checks are not supported here: use `--check exec:COMMAND` of the program chisme".to_owned());
+            return Err(
+                "script checks are not supported here: use chisme's `--check exec:COMMAND`"
+                    .to_owned(),
+            );
         }
         if let Some(field) =
             Self::UNSUPPORTED.iter().find(|field| self.others.contains_key(**field))
@@ -266,14 +269,11 @@ impl CheckDefinition {
             return Err(format!("the field {field:?} of a check is not supported"));
         }
         if !self.method.is_empty() && !self.method.eq_ignore_ascii_case("GET") {
-            return Err(format!(
-                "the method {:?} of a check is not supported: use GET",
-                self.method
-            ));
+            return Err(format!("the check method {:?} is not supported: use GET", self.method));
         }
         if let Some(ttl) = time("TTL", self.ttl.as_ref())? {
             if self.has_target() {
-                return Err("a check has either a TTL or a target".to_owned());
+                return Err("a check cannot have both a TTL and a target".to_owned());
             }
             return Ok(CheckKind::Ttl(ttl));
         }
@@ -316,8 +316,8 @@ fn time(field: &str, value: Option<&Value>) -> Result<Option<Duration>, String> 
         Value::String(text) => parse_duration(text).ok(),
         other => other.as_u64().map(Duration::from_nanos),
     };
-    let time =
-        parsed.ok_or_else(|| format!("invalid {field} {value}: expected a time such as 10s"))?;
+    let time = parsed
+        .ok_or_else(|| format!("invalid {field} {value}: expected a duration such as 10s"))?;
     Ok(Some(time).filter(|time| !time.is_zero()))
 }
 

@@ -1,7 +1,7 @@
 //! The handlers of `/v1/health`.
 //!
-//! Each member has the check `serfHealth`, and each instance one check with its status. Only the agent at which a client has
-//! registered checks lists them one by one.
+//! Each member has a `serfHealth` check, and each instance has one check that reflects its status. Checks registered by a client
+//! are listed individually only by the agent that holds them.
 
 use std::sync::Arc;
 
@@ -40,9 +40,9 @@ enum CheckKey {
     Registered(usize),
 }
 
-/// As in Consul: the instances of a service with their checks.
+/// Consul-compatible: the instances of a service with their checks.
 ///
-/// Running instances pass, all others are critical. So are those of a member that is down.
+/// Running instances are passing. All other instances, and those of down members, are critical.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/health/service/{name}",
     params(("name" = String, Path, description = "The name of the service. It may contain slashes."), ConsulQuery),
@@ -67,7 +67,7 @@ pub(crate) async fn service(
     Ok(with_index(index, rows))
 }
 
-/// As in Consul: the checks of all members and services.
+/// Consul-compatible: the checks of all members and services.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/health/state/any",
     params(ConsulQuery),

@@ -21,14 +21,14 @@ const MAX_WAIT: Duration = Duration::from_secs(20);
 /// The maximum number of `tag` and `node-meta` parameters together. Each is compared with each instance.
 const MAX_FILTERS: usize = 32;
 
-/// What a client of Consul asks for, besides the path.
+/// The query parameters of a Consul request.
 #[derive(Debug, PartialEq, Eq)]
 #[cfg_attr(test, derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 pub(crate) struct ConsulQuery {
-    /// The `X-Consul-Index` of an earlier response. The agent responds when there is another one.
+    /// The `X-Consul-Index` of an earlier response. The request blocks until the response changes.
     #[cfg_attr(test, param(rename = "index"))]
     pub(super) known: Option<u64>,
-    /// How long to wait for another response, such as 10s; at most 20 s.
+    /// How long to wait for a change, such as 10s; at most 20 s.
     #[cfg_attr(test, param(value_type = Option<String>))]
     pub(super) wait: Duration,
     /// Only instances with this tag, such as `primary`. May be repeated.
@@ -111,9 +111,7 @@ impl ConsulQuery {
 
 fn parse_index(text: &str) -> Result<u64, String> {
     text.parse().map_err(|_| {
-        format!(
-            "invalid index {text:?}: expected the number in X-Consul-Index of an earlier answer"
-        )
+        format!("invalid index {text:?}: expected the X-Consul-Index of an earlier response")
     })
 }
 
@@ -122,7 +120,7 @@ fn parse_wait(text: &str) -> Result<Duration, String> {
         // Consul takes 0 for its default, too.
         Ok(Duration::ZERO) => Ok(MAX_WAIT),
         Ok(wait) => Ok(wait.min(MAX_WAIT)),
-        Err(_) => Err(format!("invalid wait {text:?}: expected a time such as 10s or 5m")),
+        Err(_) => Err(format!("invalid wait {text:?}: expected a duration such as 10s or 5m")),
     }
 }
 

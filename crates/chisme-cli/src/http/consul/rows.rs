@@ -1,4 +1,4 @@
-//! The JSON of Consul's responses, as far as discovery clients read it. The field names are Consul's.
+//! Consul's JSON responses, limited to the fields that service discovery clients read. The field names are Consul's.
 //!
 //! | Consul | here |
 //! |---|---|
@@ -27,7 +27,7 @@ pub(crate) struct AgentSelf {
     pub(super) member: MemberRow,
     /// The tags of the node.
     pub(super) meta: BTreeMap<String, String>,
-    /// Only `consul.leader_addr`, the answer of `/v1/status/leader`.
+    /// Only `consul.leader_addr`, the response of `/v1/status/leader`.
     pub(super) stats: BTreeMap<&'static str, BTreeMap<&'static str, String>>,
 }
 
@@ -38,7 +38,7 @@ pub(super) struct AgentConfig {
     /// The name of the cluster.
     pub(super) datacenter: String,
     pub(super) node_name: String,
-    /// The version of Consul whose API the agent follows, not that of chisme.
+    /// The Consul version whose API the agent implements, not the chisme version.
     pub(super) version: &'static str,
 }
 
@@ -111,7 +111,7 @@ pub(super) struct CheckRow {
     pub(super) notes: String,
     /// The status of the service, or why its health check fails.
     pub(super) output: String,
-    /// Empty for a check of a member.
+    /// Empty for a member's check.
     #[serde(rename = "ServiceID")]
     pub(super) service_id: String,
     pub(super) service_name: String,
@@ -147,7 +147,7 @@ pub(super) struct CatalogRow {
     #[serde(rename = "ServiceID")]
     service_id: String,
     service_name: String,
-    /// Its tags, and its metadata for Traefik as `key=value`.
+    /// The service's tags, and its Traefik metadata as `key=value`.
     service_tags: Vec<String>,
     /// The metadata and the version.
     service_meta: BTreeMap<String, String>,

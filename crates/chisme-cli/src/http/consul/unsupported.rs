@@ -1,4 +1,4 @@
-//! Recognizes the parts of the Consul API that the agent lacks. They get status 501, because clients take 404 for an empty result.
+//! Recognizes unsupported parts of the Consul API. They get status 501, because clients treat 404 as an empty result.
 
 /// The first segments of Consul's paths, and what a user can do instead.
 const GROUPS: [(&[&str], &str); 5] = [
@@ -22,7 +22,7 @@ const GROUPS: [(&[&str], &str); 5] = [
             "snapshot",
             "internal",
         ],
-        "services register under /v1/agent/service, and the guide lists all supported paths",
+        "register services under /v1/agent/service; the Consul migration guide lists the supported paths",
     ),
 ];
 

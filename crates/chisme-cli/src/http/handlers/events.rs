@@ -11,16 +11,17 @@ use axum::response::{IntoResponse, Response};
 use crate::api::events::EventsStart;
 use crate::http::handler_state::HandlerState;
 
-/// How often a connection that follows events is written to, so that both sides notice when it is gone.
+/// The keep-alive interval of an event stream, which lets both sides detect a broken connection.
 pub(super) const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 
-/// Server-sent events: the present view, and then each change.
+/// Stream membership events.
 ///
-/// A client that connects again with `Last-Event-ID` gets what it has missed.
+/// Server-sent events: a snapshot, then each change. A client that reconnects with `Last-Event-ID` receives the events it
+/// missed, or a new snapshot if the agent no longer has them.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/events",
     params(
-        ("Last-Event-ID" = Option<String>, Header, nullable = false, description = "The id of the last event that the client knows."),
+        ("Last-Event-ID" = Option<String>, Header, nullable = false, description = "The ID of the last event that the client received."),
         EventsStart,
     ),
     responses(

@@ -39,9 +39,9 @@ fn key_rows(members: Vec<MemberKeys>) -> Vec<MemberKeysRow> {
     members.into_iter().map(MemberKeysRow::from).collect()
 }
 
-/// The keys of all members.
+/// List the keys of all members.
 ///
-/// Only on the Unix socket, like all requests about keys.
+/// Like all key requests, this is only allowed on the Unix socket.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/keys",
     responses((status = 200, description = "The keys of all members", body = Vec<MemberKeysRow>), Forbidden, Unavailable),
@@ -50,12 +50,12 @@ pub(crate) async fn keys(State(shared): State<HandlerState>) -> Response {
     keys_answer(shared.agent.cluster.keys().list().await.map(key_rows))
 }
 
-/// Make all members accept the key of a cookie.
+/// Install the key of a cookie on all members.
 #[cfg_attr(test, utoipa::path(
     post, path = "/v1/keys",
     request_body = NewKey,
     responses(
-        (status = 200, description = "The id of the key, and the keys of all members", body = AddedKey),
+        (status = 200, description = "The key ID, and the keys of all members", body = AddedKey),
         Malformed, Forbidden, Invalid, Unavailable,
     ),
 ))]
@@ -69,7 +69,7 @@ pub(crate) async fn add_key(State(shared): State<HandlerState>, Secret(new): Sec
             // This agent is the one that has to save it.
             let file = shared.agent.cookie_file.lock();
             if let Some(why) = file.other_use() {
-                return invalid(format!("{why}: give each cluster a file of its own"));
+                return invalid(format!("{why}: use a separate file for each cluster"));
             }
             Cookie::random()
         }
@@ -80,10 +80,10 @@ pub(crate) async fn add_key(State(shared): State<HandlerState>, Secret(new): Sec
     )
 }
 
-/// Make all members use this key.
+/// Change how all members use a key.
 #[cfg_attr(test, utoipa::path(
     put, path = "/v1/keys/{key}",
-    params(("key" = String, Path, description = "The id of a key, as in the status.")),
+    params(("key" = String, Path, description = "The key ID, as shown in the status report.")),
     request_body = KeyStep,
     responses(
         (status = 200, description = "The keys of all members", body = Vec<MemberKeysRow>),
@@ -108,10 +108,10 @@ pub(crate) async fn use_key(
     keys_answer(members.map(key_rows))
 }
 
-/// Make all members reject datagrams sealed with this key from now on.
+/// Revoke a key on all members.
 #[cfg_attr(test, utoipa::path(
     delete, path = "/v1/keys/{key}",
-    params(("key" = String, Path, description = "The id of a key, as in the status.")),
+    params(("key" = String, Path, description = "The key ID, as shown in the status report.")),
     responses(
         (status = 200, description = "The keys of all members", body = Vec<MemberKeysRow>),
         Forbidden, Invalid, Unavailable,

@@ -1,4 +1,4 @@
-//! Shows who leads, and lets programs take part in elections.
+//! Lists leaders, and lets client programs run as candidates in leader elections.
 
 use axum::Json;
 use axum::extract::{Path, Query, State};
@@ -17,7 +17,7 @@ use crate::http::json_body::JsonBody;
 #[cfg(test)]
 use crate::http::openapi::responses::{Done, Forbidden, Held, Invalid, Malformed, Unavailable};
 
-/// The jobs that have candidates, and their leaders.
+/// List the jobs that have candidates, with their leaders.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/leaders",
     responses((status = 200, description = "The jobs, sorted by name", body = Vec<Job>), Unavailable),
@@ -32,8 +32,8 @@ pub(crate) async fn jobs(State(shared): State<HandlerState>) -> Response {
 
 /// Become a candidate for a job, or renew the candidacy.
 ///
-/// `owner` is required. Repeat the same request five times a second. A leader must stop its work within half a second of any answer but `leading`, and
-/// at the latest 2.5 s after it sent the last request that got this answer.
+/// `owner` is required. Repeat the same request five times a second. A leader must stop its work within half a second of any
+/// response other than `leading`, and at the latest 2.5 s after sending the last request that returned `leading`.
 #[cfg_attr(test, utoipa::path(
     put, path = "/v1/leaders/{name}",
     params(("name" = String, Path, description = "The name of the job."), Owner),
@@ -52,7 +52,7 @@ pub(crate) async fn renew(
     let owner = owner.unwrap_or_default();
     if !(1..=MAX_OWNER_BYTES).contains(&owner.len()) {
         return invalid(format!(
-            "a candidate needs ?owner= with a random text of at most {MAX_OWNER_BYTES} bytes"
+            "a candidate needs ?owner= with a random string of at most {MAX_OWNER_BYTES} bytes"
         ));
     }
     match shared.agent.candidacies.renew(&job, request.max_candidates, &owner) {
@@ -65,7 +65,7 @@ pub(crate) async fn renew(
     }
 }
 
-/// End a candidacy, after the work has stopped.
+/// End a candidacy. Stop the work first.
 #[cfg_attr(test, utoipa::path(
     delete, path = "/v1/leaders/{name}",
     params(("name" = String, Path, description = "The name of the job."), Owner),

@@ -16,7 +16,7 @@ use crate::http::json_list::list;
 #[cfg(test)]
 use crate::http::openapi::responses::{Done, Forbidden, Invalid, Malformed, Unavailable};
 
-/// All members, those that are down or have left included.
+/// List all members, including those that are down or have left.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/members",
     responses((status = 200, description = "The members", body = Vec<chisme::json::Member>)),
@@ -29,7 +29,7 @@ pub(crate) async fn members(State(shared): State<HandlerState>) -> Response {
     })
 }
 
-/// The names of the other nodes that are up.
+/// List the names of the other nodes that are up.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/nodes",
     responses((status = 200, description = "The names", body = Vec<String>)),
@@ -71,7 +71,7 @@ pub(crate) async fn connect(
     Json(answer).into_response()
 }
 
-/// Measure the round trip to a member.
+/// Measure the round-trip time to a member.
 #[cfg_attr(test, utoipa::path(
     post, path = "/v1/ping",
     request_body = PingRequest,
@@ -100,7 +100,7 @@ pub(crate) async fn ping(
     Json(answer).into_response()
 }
 
-/// Tell all members that one which is down will not return.
+/// Remove a down member from the cluster for good.
 #[cfg_attr(test, utoipa::path(
     post, path = "/v1/forget",
     request_body = ForgetRequest,
@@ -123,7 +123,7 @@ pub(crate) async fn forget(
     }
 }
 
-/// Look the seeds up now.
+/// Resolve the seeds now.
 #[cfg_attr(
     test,
     utoipa::path(post, path = "/v1/refresh", responses(Done, Forbidden, Unavailable),)
@@ -135,7 +135,7 @@ pub(crate) async fn refresh(State(shared): State<HandlerState>) -> Response {
 /// Leave the cluster and stop the agent.
 #[cfg_attr(test, utoipa::path(post, path = "/v1/leave", responses(Done, Forbidden),))]
 pub(crate) async fn leave(State(shared): State<HandlerState>) -> Json<()> {
-    tracing::info!("leaving: asked by a client");
+    tracing::info!("leaving the cluster: requested by an API client");
     // The agent leaves even if the client is gone before.
     _ = tokio::spawn(async move { shared.agent.candidacies.close_and_leave().await }).await;
     Json(())
@@ -151,6 +151,6 @@ pub(crate) async fn block(
     State(shared): State<HandlerState>,
     JsonBody(request): JsonBody<BlockRequest>,
 ) -> Response {
-    tracing::warn!(addrs = ?request.addrs, "fault injection: these addresses are cut off");
+    tracing::warn!(addrs = ?request.addrs, "fault injection: blocking these addresses");
     or_stopped(shared.agent.cluster.block(request.addrs).await)
 }

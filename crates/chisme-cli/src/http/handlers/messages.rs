@@ -20,15 +20,16 @@ use crate::http::json_body::JsonBody;
 #[cfg(test)]
 use crate::http::openapi::responses::{Done, Forbidden, Invalid, Malformed, Unavailable};
 
-/// Server-sent events: each message of the topic, and `missed` where messages may be missing.
+/// Subscribe to a topic.
 ///
-/// A client that connects again with `Last-Event-ID` gets what it has missed, or an event `missed`. Events with an id alone
-/// come at the start and in silence.
+/// Server-sent events: each message of the topic, and `missed` where messages may be missing. A client that reconnects with
+/// `Last-Event-ID` receives the messages it missed, or a `missed` event. Events that carry only an ID are sent at the start
+/// and as keep-alives.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/messages/{name}",
     params(
         ("name" = String, Path, description = "The topic. It may contain slashes."),
-        ("Last-Event-ID" = Option<String>, Header, nullable = false, description = "The id of the last event that the client knows."),
+        ("Last-Event-ID" = Option<String>, Header, nullable = false, description = "The ID of the last event that the client received."),
     ),
     responses(
         (status = 200, description = "Each event has an id, a kind, and a Message as data", body = crate::api::messages::MessageLine, content_type = "text/event-stream"),
@@ -41,7 +42,7 @@ pub(crate) async fn messages(
     headers: HeaderMap,
 ) -> Response {
     if topic.len() > MAX_TOPIC_BYTES {
-        return invalid(format!("a topic has at most {MAX_TOPIC_BYTES} bytes"));
+        return invalid(format!("a topic can have at most {MAX_TOPIC_BYTES} bytes"));
     }
     let known = headers.get("last-event-id").and_then(|id| id.to_str().ok());
     let reader = shared.agent.messages.read(topic, known);
@@ -60,10 +61,10 @@ pub(crate) async fn messages(
     Sse::new(stream).into_response()
 }
 
-/// Send a message to all members.
+/// Publish a message to all members.
 ///
-/// The answer comes when two of them have it, or one after a second. The text of an error says whether the message may have
-/// been delivered.
+/// The request returns once two members have the message, or after a second once one has it. An error message states whether
+/// the message may have been delivered.
 #[cfg_attr(test, utoipa::path(
     post, path = "/v1/messages/{name}",
     params(("name" = String, Path, description = "The topic. It may contain slashes.")),

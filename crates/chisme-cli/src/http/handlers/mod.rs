@@ -1,4 +1,4 @@
-//! The handlers of the agent's own API, by subject. `router` has their paths.
+//! The handlers of the agent's own API, by subject. `router` maps paths to them.
 
 pub(super) mod events;
 pub(super) mod keys;

@@ -23,9 +23,9 @@ use crate::process::panics::{self, Panicked};
 /// The maximum length of the owner of a lease in bytes. The agent saves each owner for its next start.
 pub(super) const MAX_OWNER_BYTES: usize = 256;
 
-/// The services of all members that are up, in any status.
+/// List the service instances of all members that are up, in any status.
 ///
-/// This is the raw view of the node, for operators. It answers also while the agent is joining.
+/// This is the node's raw view, for operators. It is also available while the agent is joining.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/services",
     responses((status = 200, description = "The instances", body = Vec<chisme::json::Instance>)),
@@ -39,9 +39,10 @@ pub(crate) async fn services(State(shared): State<HandlerState>) -> Response {
     list(&shared.agent.cluster, snapshot, keys, |snapshot, key| key.instance(snapshot))
 }
 
-/// The running instances of a service: that of this node first, then the others in random order, those in doubt last.
+/// List the running instances of a service.
 ///
-/// While the agent is joining, the status is 503. While it is cut off, the answer has the instances that it knew last.
+/// Local instances come first, then the others in random order, with those that may not respond last. While the agent is
+/// joining, the status is 503. While it is cut off, the response has the last known instances.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/instances/{name}",
     params(("name" = String, Path, description = "The name of the service. It may contain slashes.")),
@@ -63,9 +64,9 @@ pub(crate) async fn instances(
     list(&shared.agent.cluster, snapshot, keys, |snapshot, key| key.instance(snapshot))
 }
 
-/// Register a service at this node, or replace it.
+/// Register a service on this node, or replace it.
 ///
-/// The same request again renews the lease.
+/// Repeating the request renews the lease.
 #[cfg_attr(test, utoipa::path(
     put, path = "/v1/services/{name}",
     params(("name" = String, Path, description = "The name of the service. It may contain slashes."), Owner),
@@ -81,7 +82,7 @@ pub(crate) async fn register(
     if let Some(CheckPlan { target: Check::Command(_), .. }) = &offer.check
         && shared.access != Access::Owner
     {
-        let error = "checks by exec: are allowed on the Unix socket only";
+        let error = "exec: checks are allowed on the Unix socket only";
         return problem(StatusCode::FORBIDDEN, error);
     }
     let owner = owner.unwrap_or_default();
@@ -104,7 +105,7 @@ pub(crate) async fn register(
 /// Change the status of a service, for example to draining.
 #[cfg_attr(test, utoipa::path(
     patch, path = "/v1/services/{name}",
-    params(("name" = String, Path, description = "The id of the service, which is its name by default. It may contain slashes."), Owner),
+    params(("name" = String, Path, description = "The instance ID, which defaults to the service name. It may contain slashes."), Owner),
     request_body = StatusChange,
     responses(Done, Malformed, Forbidden, NotFound, Held, Invalid, Unavailable),
 ))]
@@ -123,7 +124,7 @@ pub(crate) async fn set_status(
 /// Deregister a service.
 #[cfg_attr(test, utoipa::path(
     delete, path = "/v1/services/{name}",
-    params(("name" = String, Path, description = "The id of the service, which is its name by default. It may contain slashes."), Owner),
+    params(("name" = String, Path, description = "The instance ID, which defaults to the service name. It may contain slashes."), Owner),
     responses(Done, Forbidden, NotFound, Held, Unavailable),
 ))]
 pub(crate) async fn deregister(

@@ -1,4 +1,4 @@
-//! The state of the agent itself: the web page, the probes, the metrics and the status report.
+//! Serves the status page, the readiness and liveness probes, the metrics and the status report.
 
 use axum::Json;
 use axum::extract::State;
@@ -14,19 +14,19 @@ use crate::http::handler_state::HandlerState;
 use crate::http::openapi::responses::Unavailable;
 use crate::process::panics::{self, Panicked};
 
-/// A page that shows the agent and its cluster.
+/// The status page of the agent and its cluster.
 const PAGE: &str = include_str!("../page.html");
 
-/// The page may only ask this agent.
+/// Restricts the page's requests to this agent.
 const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; connect-src 'self'; img-src data:; script-src 'unsafe-inline'; \
      style-src 'unsafe-inline'; frame-ancestors 'none'";
 
-/// Whether the agent is ready: it has joined the cluster, or is its first node.
+/// Readiness probe: whether the agent has joined the cluster, or is its first node.
 #[cfg_attr(test, utoipa::path(
     get, path = "/ready",
     responses(
-        (status = 200, description = "It is ready", body = Readiness),
-        (status = 503, description = "It is not ready yet", body = Readiness),
+        (status = 200, description = "The agent is ready", body = Readiness),
+        (status = 503, description = "The agent is not ready", body = Readiness),
     ),
 ))]
 pub(crate) async fn ready(State(shared): State<HandlerState>) -> Response {
@@ -42,7 +42,7 @@ pub(crate) async fn ready(State(shared): State<HandlerState>) -> Response {
     (status, Json(Readiness { ready, reason })).into_response()
 }
 
-/// A page for people: members, services, seeds and events.
+/// The status page: members, services, seeds and events.
 #[cfg_attr(test, utoipa::path(
     get, path = "/",
     responses((status = 200, description = "HTML", body = String, content_type = "text/html")),
@@ -55,28 +55,28 @@ pub(crate) async fn page() -> Response {
     (headers, PAGE).into_response()
 }
 
-/// Metrics for Prometheus.
+/// Prometheus metrics.
 #[cfg_attr(test, utoipa::path(
     get, path = "/metrics",
-    responses((status = 200, description = "Text in the exposition format", body = String)),
+    responses((status = 200, description = "Metrics in the Prometheus text format", body = String)),
 ))]
 pub(crate) async fn metrics(State(shared): State<HandlerState>) -> Response {
     let text = shared.agent.metrics.render();
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response()
 }
 
-/// How well the node is connected.
+/// Liveness probe, with the node's connectivity.
 ///
-/// The agent answers as long as it works, so this is a liveness probe.
+/// The status is 200 as long as the agent is running, even if it is cut off.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/health",
-    responses((status = 200, description = "The health", body = Health)),
+    responses((status = 200, description = "The node's connectivity", body = Health)),
 ))]
 pub(crate) async fn health(State(shared): State<HandlerState>) -> Json<Health> {
     Json(shared.agent.cluster.health())
 }
 
-/// All about the agent: seeds, keys, notices, rejected datagrams, counters.
+/// The status report: seeds, keys, notices, rejected datagrams and counters.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/status",
     responses((status = 200, description = "The status report", body = crate::api::status::StatusReport), Unavailable),

@@ -14,7 +14,7 @@ use crate::http::json_body::JsonBody;
 #[cfg(test)]
 use crate::http::openapi::responses::{Done, Forbidden, Invalid, Malformed, Unavailable};
 
-/// The tags of this node.
+/// List the tags of this node.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/tags",
     responses((status = 200, description = "The tags", body = BTreeMap<String, String>)),
@@ -38,9 +38,9 @@ pub(crate) async fn set_tags(
     changed(result)
 }
 
-/// Change some tags.
+/// Set or remove individual tags.
 ///
-/// `null` removes one.
+/// A `null` value removes the tag.
 #[cfg_attr(test, utoipa::path(
     patch, path = "/v1/tags",
     request_body = BTreeMap<String, Option<String>>,

@@ -1,6 +1,6 @@
 //! Generates `openapi.json` from the handlers and their types, and checks the committed file. Only tests compile this.
 //!
-//! After a change of the API, `CHISME_REWRITE=1 cargo test -p chisme-cli --lib openapi` renews the file. The doc comments of
+//! After an API change, `CHISME_REWRITE=1 cargo test -p chisme-cli --lib openapi` regenerates the file. The doc comments of
 //! handlers and fields become its descriptions.
 
 pub(super) mod responses;
@@ -20,10 +20,10 @@ use crate::api::problem::Problem;
         title = "chisme agent",
         version = "1",
         description = "Cluster members, services and health, for programs in any language.\n\n\
-            The same paths are on the Unix socket of the agent, and on the address of `--http`. There, only GET requests \
-            are allowed unless the agent runs with `--http-write true`. Later versions add paths and fields, and change \
-            none: ignore fields that you do not know.\n\n\
-            The agent answers further paths of the Consul API, which its guide lists.",
+            The agent serves this API on its Unix socket and on the `--http` address. On the `--http` address, only GET requests \
+            are allowed unless the agent runs with `--http-write true`. Later versions may add paths and fields, but do not change \
+            existing ones: ignore unknown fields.\n\n\
+            The agent also serves more of the Consul API: see the Consul migration guide.",
     ),
     paths(
         status::page,

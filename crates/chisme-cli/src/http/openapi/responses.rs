@@ -16,43 +16,43 @@ impl IntoResponses for Done {
     fn responses() -> BTreeMap<String, RefOr<Response>> {
         let null = Content::new(Some(ObjectBuilder::new().schema_type(Type::Null)));
         let response = ResponseBuilder::new()
-            .description("The change is made")
+            .description("The change was applied")
             .content("application/json", null);
         BTreeMap::from([("200".to_owned(), response.build().into())])
     }
 }
 
-/// The body is not the JSON that is described here.
+/// The request body does not match the schema.
 #[derive(IntoResponses)]
 #[response(status = 400)]
 pub(crate) struct Malformed(Problem);
 
-/// A parameter is invalid. The text says which and why.
+/// A parameter is invalid. The error message has the details.
 #[derive(IntoResponses)]
 #[response(status = 400)]
 pub(crate) struct BadQuery(Problem);
 
-/// This address is read-only, or the request comes from a web page.
+/// The request is not allowed on this address, or comes from a web page.
 #[derive(IntoResponses)]
 #[response(status = 403)]
 pub(crate) struct Forbidden(Problem);
 
-/// There is no such service here.
+/// The service is not registered on this node.
 #[derive(IntoResponses)]
 #[response(status = 404)]
 pub(crate) struct NotFound(Problem);
 
-/// Another program keeps this service registered at this node, or it is registered without a lease.
+/// Another program holds this service on this node, or the service is registered without a lease.
 #[derive(IntoResponses)]
 #[response(status = 409)]
 pub(crate) struct Held(Problem);
 
-/// A value is invalid. The text says which and why.
+/// A value is invalid. The error message has the details.
 #[derive(IntoResponses)]
 #[response(status = 422)]
 pub(crate) struct Invalid(Problem);
 
-/// The node has stopped, or cannot take the request now.
+/// The node has stopped, or is temporarily unable to handle the request.
 #[derive(IntoResponses)]
 #[response(status = 503)]
 pub(crate) struct Unavailable(Problem);

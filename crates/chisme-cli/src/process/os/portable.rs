@@ -1,4 +1,5 @@
-//! Process control with POSIX alone, for macOS. Where Linux has a notification, this module or its caller polls.
+//! POSIX-only process control, for macOS. Where Linux has a notification, this module or its caller
+//! polls.
 
 use std::io::{self, ErrorKind};
 use std::os::unix::process::CommandExt;

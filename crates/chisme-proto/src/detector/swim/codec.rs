@@ -1,4 +1,4 @@
-//! foca's packets in bincode. PROTOCOL.md has the layout, under "Sections".
+//! foca's packets in bincode. protocol.md has the layout, under "Sections".
 
 use bincode::{BorrowDecode, Encode};
 use bytes::{Buf, BufMut};

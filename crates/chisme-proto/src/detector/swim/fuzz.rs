@@ -18,7 +18,7 @@ const GOSSIP: u8 = 6;
 /// The byte that a short id repeats, an incarnation, and 1 for a suspect.
 type WireStatus = (u8, u16, u8);
 
-/// Writes a packet from [`AUTHOR`] to [`RECEIVER`], as PROTOCOL.md describes it.
+/// Writes a packet from [`AUTHOR`] to [`RECEIVER`], as protocol.md describes it.
 fn packet(message: u8, incarnation: u16, statuses: &[WireStatus]) -> Vec<u8> {
     let mut bytes = vec![message];
     if (2..GOSSIP).contains(&message) {

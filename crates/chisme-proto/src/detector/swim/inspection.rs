@@ -1,4 +1,4 @@
-//! Lets the tests of the node see what crosses the boundary to foca, and what foca believes.
+//! Exposes the calls to foca, and foca's member states, to the node's tests.
 
 use foca::State;
 

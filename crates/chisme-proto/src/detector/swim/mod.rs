@@ -1,9 +1,9 @@
 //! foca runs SWIM within the group of this node. No other module uses foca.
 //!
-//! foca owns *alive or suspect*: it probes, asks relays, suspects, gossips and refutes. Its packets travel as it writes them.
-//! The member table owns *up or down*, and tells foca by `apply_many`.
+//! foca decides between *alive and suspect*: it probes directly and indirectly, suspects, gossips and refutes. Its packets
+//! are sent unchanged. The member table decides between *up and down*, and updates foca through `apply_many`.
 //!
-//! foca gets each timer that it has asked for, and no other. Some come late, as its documentation allows:
+//! foca receives exactly the timers that it scheduled. Some are delivered late, as its documentation allows:
 //!
 //! | timer | delivered |
 //! |---|---|

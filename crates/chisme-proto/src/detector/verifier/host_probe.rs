@@ -1,4 +1,4 @@
-//! The host probe: tells a frozen process from a dead host by the ICMP answer of the host's kernel.
+//! The host probe: distinguishes a frozen process from a dead host by the ICMP reply of the host's kernel.
 //!
 //! A process may freeze for seconds: it collects garbage, its host swaps, or other processes starve it. The kernel still answers a
 //! datagram to a closed port. A dead host answers nothing.

@@ -1,4 +1,4 @@
-//! Sends one probe again and again: directly, and through other relays each time.
+//! Retransmits one probe: directly, and through different relays each time.
 
 use rand::RngExt;
 

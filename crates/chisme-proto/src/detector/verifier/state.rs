@@ -1,6 +1,6 @@
 //! The states of a verification. [`State::next`] has all transitions, and [`Verification::deadline`] all times.
 //!
-//! Nothing else decides when a member is down. PROTOCOL.md has the same table, under "Failure detection".
+//! Nothing else decides when a member is down. protocol.md has the same table, under "Failure detection".
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! Anti-entropy over members and what they have published: finds what gossip has missed.
 //!
-//! digest differs → digests of all buckets → pages of those that differ (see `pages`). The next round repairs what is
-//! lost on the way. PROTOCOL.md has the messages under "Gossip and anti-entropy".
+//! If two digests differ, the nodes exchange bucket digests, and then pages of the differing buckets (see `pages`). The next
+//! round repairs any loss. See protocol.md, "Gossip and anti-entropy".
 
 mod pages;
 

@@ -1,7 +1,7 @@
-//! Pages: what this node knows of some buckets, written down for another, and the answer to such a page.
+//! Anti-entropy pages: writes the members of some buckets for a peer, and answers a peer's pages.
 //!
-//! A page is complete for its range, so that its reader can tell what the writer lacks, and answers
-//! with that. A few pages are sent at once; then the writer waits to be asked for more.
+//! A page is complete for its range, so its reader can reply with what the writer lacks. The writer sends a few pages at
+//! once, and then waits for a request for more.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -1,4 +1,4 @@
-//! Broadcast: what is new to this node goes to its neighbours, so that all members have it within a few steps.
+//! Broadcast: forwards new information to this node's neighbours, so that it reaches the cluster within a few hops.
 //!
 //! Updates (a member came up, moved, failed or left) have priority. Records, messages and checkpoints get what remains of
 //! the send budget. Anti-entropy finds what was lost or dropped. Suspicions and refutations travel with foca.

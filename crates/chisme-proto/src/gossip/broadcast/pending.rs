@@ -1,4 +1,4 @@
-//! The changes that the neighbours of this node have not got yet.
+//! The queue of changes that have not been sent to this node's neighbours yet.
 
 use std::collections::BTreeSet;
 

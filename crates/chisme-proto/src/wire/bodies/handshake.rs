@@ -76,7 +76,7 @@ pub(crate) struct RefusalBody {
     pub(crate) addr: Option<SocketAddr>,
 }
 
-/// The codes of refusals, as in PROTOCOL.md.
+/// The codes of refusals, as in protocol.md.
 impl RefusalBody {
     pub(crate) const VERSION: u8 = 1;
     pub(crate) const NAME_KIND: u8 = 2;

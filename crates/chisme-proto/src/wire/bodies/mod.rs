@@ -20,33 +20,33 @@ pub(super) mod transfer;
 pub(super) mod update;
 
 numbered! {
-    /// The kind of a datagram: its second byte. The formats of Hello to Refused never change.
-    /// [PROTOCOL.md](crate::protocol) says when each is sent.
+    /// The kind of a datagram: its second byte. The formats of Hello to Refused are the same in every protocol version. The
+    /// protocol specification (protocol.md) defines when each kind is sent.
     #[non_exhaustive]
     pub enum Kind {
-        /// To an address of which nothing is known.
+        /// Starts the join handshake with an unknown address.
         Hello = 1 "hello",
-        /// In answer to a Hello.
+        /// Answers a Hello with a challenge.
         HelloAck = 2 "hello_ack",
-        /// In answer to a HelloAck.
+        /// Answers a HelloAck, which proves the caller's address.
         Proof = 3 "proof",
-        /// In answer to a Proof: you are in.
+        /// Accepts a Proof: the caller is now a member.
         Welcome = 4 "welcome",
-        /// In answer to a Proof or a HelloAck: no.
+        /// Refuses a Proof or a HelloAck.
         Refused = 5 "refused",
-        /// A packet of foca, with one of the messages of SWIM: [`SwimMessage`](crate::SwimMessage).
+        /// Carries a foca packet with one SWIM message: see [`SwimMessage`](crate::SwimMessage).
         Swim = 6 "swim",
-        /// Asks a process whether it is there.
+        /// Checks that a process is reachable at an address.
         Echo = 7 "echo",
-        /// In answer to an Echo.
+        /// Answers an Echo.
         EchoReply = 8 "echo_reply",
-        /// By a node that leaves.
+        /// Announces that the sender is leaving.
         Leaving = 9 "leaving",
-        /// In answer to a Leaving.
+        /// Acknowledges a Leaving.
         LeavingAck = 10 "leaving_ack",
-        /// Tells a member the address of another one that it cannot reach.
+        /// Gives a member the address of another member that it cannot reach.
         Introduce = 11 "introduce",
-        /// Tells a process that its name has a newer session.
+        /// Notifies a process that its name has a newer session.
         Notice = 12 "notice",
         /// Opens a lifeline. It travels over TCP.
         Lifeline = 13 "lifeline",
@@ -56,13 +56,13 @@ numbered! {
         Transfer = 15 "transfer",
         /// Probes a member for the verifier.
         Probe = 16 "probe",
-        /// In answer to a Probe.
+        /// Answers a Probe.
         ProbeAck = 17 "probe_ack",
         /// Carries a foca packet, a Probe or a ProbeAck through a relay.
         Relay = 18 "relay",
         /// Broadcasts that members came up, moved, failed or left.
         Updates = 19 "updates",
-        /// Compares views.
+        /// Compares views for anti-entropy.
         Sync = 0x40 "sync",
     }
 }

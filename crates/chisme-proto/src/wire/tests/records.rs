@@ -77,13 +77,13 @@ fn limit_errors_name_the_cause() {
     let tags = |map| Record::default().with_tags(map);
     let service = |service: Service| Record::default().with_service(service);
     let long = "k".repeat(MAX_KEY_BYTES + 1);
-    assert!(check(tags(tag("", "x"))).contains("a tag may not be empty"));
-    assert!(check(tags(tag(&long, "x"))).contains("128 bytes, this one has 129"));
-    assert!(check(tags(tag("a=b", "x"))).contains("\"a=b\" is no tag: '='"));
+    assert!(check(tags(tag("", "x"))).contains("a tag must not be empty"));
+    assert!(check(tags(tag(&long, "x"))).contains("128 bytes, but has 129"));
+    assert!(check(tags(tag("a=b", "x"))).contains("\"a=b\" is not a valid tag: '='"));
     let value = "v".repeat(MAX_VALUE_BYTES + 1);
-    assert!(check(tags(tag("a", &value))).contains("a value may have 4096 bytes"));
+    assert!(check(tags(tag("a", &value))).contains("a value is limited to 4096 bytes"));
     assert!(
-        check(service(Service::new("b c", 1))).contains("\"b c\" is no name of a service: ' '")
+        check(service(Service::new("b c", 1))).contains("\"b c\" is not a valid service name: ' '")
     );
     let version = Service::new("b", 1).version(&"1".repeat(129));
     assert!(check(service(version)).contains("version of a service"));

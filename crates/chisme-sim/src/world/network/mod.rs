@@ -408,16 +408,13 @@ impl RuleDice<'_> {
 /// Returns `part`. Panics unless it is between 0.0 and 1.0.
 pub(crate) fn part_of_all(what: &str, part: f64) -> f64 {
     let range = 0.0..=1.0;
-    assert!(range.contains(&part), "{what} is {part}; it is a part of all, from 0.0 to 1.0");
+    assert!(range.contains(&part), "{what} is {part}; expected a fraction from 0.0 to 1.0");
     part
 }
 
 /// Panics if `least` is greater than `most`.
 pub(crate) fn in_order(least: Duration, most: Duration) {
-    assert!(
-        least <= most,
-        "latency is at least {least:?}; it is at most {most:?}, which is shorter"
-    );
+    assert!(least <= most, "the minimum latency {least:?} exceeds the maximum latency {most:?}");
 }
 
 impl BurstState {

@@ -1,4 +1,4 @@
-//! A rule of the network: the links that it changes, their settings, and how often these had an effect.
+//! A network rule: the affected links, their settings, and hit counts.
 
 use std::ops::AddAssign;
 use std::time::Duration;

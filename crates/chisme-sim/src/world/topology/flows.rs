@@ -1,4 +1,4 @@
-//! The flow table of a NAT: which addresses it writes into a datagram, until the flow was idle for too long.
+//! The flow table of a NAT: address translations, which expire when a flow is idle.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

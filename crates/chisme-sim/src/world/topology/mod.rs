@@ -1,4 +1,4 @@
-//! Networks as people have them: hosts with several addresses, private networks behind a NAT, and virtual addresses.
+//! Realistic network topologies: hosts with several addresses, private networks behind a NAT, and virtual addresses.
 //!
 //! A world without a [`Topology`] is plain: each machine has one address, which all others reach. With one, the
 //! topology decides which machine gets a datagram, and from which address it seems to come. The

@@ -154,7 +154,7 @@ fn membership_change(event: &Event) -> Option<String> {
     Some(change)
 }
 
-/// Returns the kind of the first item of a Transfer. PROTOCOL.md has them under "Records and messages".
+/// Returns the kind of the first item of a Transfer. protocol.md has them under "Records and messages".
 fn variant(datagram: &[u8]) -> &'static str {
     const VARIANTS: [&str; 6] =
         [": new", ": requested", ": request", ": ack", ": checkpoint", ": offer"];

@@ -247,9 +247,9 @@ fn invalid_fault_error_names_the_key() {
     for (text, names) in [
         ("freze = 'node[1]'", "freze"),
         ("freeze = 'n1'", "\"n1\""),
-        ("at = '1s'", "what"),
+        ("at = '1s'", "has no kind"),
         ("freeze = 'node[9]'", "frozen: node[9]: \"node[9]\" names node 9; there are nodes 0 to 7"),
-        ("crash = 'random(99)'", "asks for 99 of 8 nodes; from 1 to 8 are possible"),
+        ("crash = 'random(99)'", "selects 99 of 8 nodes; from 1 to 8 are allowed"),
         ("crash = 'node[1]+node[77]'", "names node 77"),
         ("crash = 'node[1]+zone:typo'", "names zone \"typo\"; nodes.zones has a, b"),
         (
@@ -264,15 +264,15 @@ fn invalid_fault_error_names_the_key() {
         ("cut = { islands = ['half', 'node[4..8]', 'rest'] }", "\"rest\" names none of 8"),
         (
             "at = '1s'\nclock = { nodes = 'all', drift_ppm = 9_000_000 }",
-            "line 2, clock.drift_ppm: is 9000000; it goes from",
+            "line 2, clock.drift_ppm: is 9000000; expected a value from",
         ),
         (
             "for = '6s'\nswizzle = { nodes = 'half', step = '1s' }",
-            "swizzled: half: takes 7s until the last has had its turn, and would be cut short after 6s",
+            "swizzled: half: takes 7s until the last node is done, but would end after 6s",
         ),
         (
             "cut = { from = 'node[1]', to = 'node[1]' }",
-            "cut from node[1] to node[1]: does nothing: \"node[1]\" and \"node[1]\" are one",
+            "cut from node[1] to node[1]: does nothing: \"node[1]\" and \"node[1]\" are the same",
         ),
         ("for = '1s'\nagain = { times = 2, pause = '1s' }\nfreeze = 'all'", "again"),
     ] {
@@ -293,9 +293,12 @@ fn faults_made_in_code_are_validated() {
     for (fault, message) in [
         (
             link(Link { loss: Some(f64::NAN), ..Link::default() }),
-            "link.is.loss is NaN; it is a part",
+            "link.is.loss is NaN; expected a fraction",
         ),
-        (link(Link { reorder: Some(-0.1), ..Link::default() }), "link.is.reorder is -0.1; it is"),
+        (
+            link(Link { reorder: Some(-0.1), ..Link::default() }),
+            "link.is.reorder is -0.1; expected",
+        ),
         (
             link(Link {
                 late_replay: Some(LateReplay { part: 2.0, after: secs(1) }),
@@ -305,7 +308,7 @@ fn faults_made_in_code_are_validated() {
         ),
         (
             link(Link { burst: Some(burst), ..Link::default() }),
-            "link.is.burst.good is 0ns; it is 1ms",
+            "link.is.burst.good is 0ns; expected 1ms",
         ),
         (link(Link { latency: Some(latency), ..Link::default() }), "link.is.latency.min is 2ms"),
         (link(Link::default()), "link.is is empty"),
@@ -342,7 +345,7 @@ fn fault_cannot_end_in_another_cluster() {
         let payload = catch_unwind(AssertUnwindSafe(|| other.end_fault(id)))
             .expect_err("the fault belongs to another cluster");
         let message = payload.downcast_ref::<&str>().expect("a text");
-        assert_eq!(*message, "a fault of another cluster: end it there");
+        assert_eq!(*message, "the fault belongs to another cluster");
         other.begin_fault(frozen(4));
     }
     assert_eq!(one.end_fault(id), 1);

@@ -1,8 +1,8 @@
-//! Lets a cache of groupcache follow the other instances of its service:
+//! Service discovery for groupcache: a cache's peers are the other instances of its service.
 //!
 //! ```ignore
 //! let _registered = cluster.register(Service::new("cache", 9000)).await?;
-//! // All nodes must know this cache by the same address, so do not take 0.0.0.0.
+//! // All nodes must know this cache by the same address, so do not use 0.0.0.0.
 //! let me = cluster.instances("cache")[0].addr().expect("it has a port");
 //! let peers = Peers { cluster, service: "cache".to_owned() };
 //! let cache = Groupcache::builder(me.into(), loader).service_discovery(peers).build();

@@ -1,9 +1,9 @@
-//! Lets a load balancer of Pingora follow the instances of a service:
+//! Service discovery for Pingora: a load balancer's backends are the instances of a service.
 //!
 //! ```ignore
 //! let backends = Backends::new(Box::new(Instances { cluster, service: "web".to_owned() }));
 //! let mut balancer = LoadBalancer::<RoundRobin>::from_backends(backends);
-//! balancer.update_frequency = Some(Duration::from_secs(1)); // the node answers from its memory
+//! balancer.update_frequency = Some(Duration::from_secs(1)); // lookups are in memory
 //! ```
 
 use std::collections::{BTreeSet, HashMap};

@@ -1,4 +1,4 @@
-//! Lets chat rooms of Socketioxide span all servers of a service, without Redis:
+//! A Socketioxide adapter: chat rooms span all servers of a service, without Redis.
 //!
 //! ```ignore
 //! let _registered = cluster.register(Service::new("chat", 3000)).await?;

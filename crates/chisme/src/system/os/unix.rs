@@ -1,4 +1,4 @@
-//! What Linux, macOS and the BSDs have in common.
+//! Platform code shared by Linux, macOS and the BSDs.
 
 use std::future::pending;
 use std::io::{self, ErrorKind};

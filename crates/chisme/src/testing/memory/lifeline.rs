@@ -1,4 +1,4 @@
-//! A TCP connection in memory. Its end does not pass a partition, and a dead host does not report it.
+//! An in-memory TCP connection. A close does not cross a partition, and a dead host sends none.
 
 use std::io;
 use std::net::IpAddr;

@@ -1,5 +1,5 @@
-//! A network in memory, and its faults. `state` has the hosts and cuts, `port` connects a node to them, and
-//! `lifeline` is a TCP connection.
+//! An in-memory network with fault injection. `state` holds the hosts and partitions, `port`
+//! attaches a node, and `lifeline` simulates a TCP connection.
 
 mod lifeline;
 mod port;
@@ -13,11 +13,12 @@ use self::port::MemoryLink;
 use self::state::{Power, SharedState};
 use super::host::Host;
 
-/// A network in memory, for tests with `#[tokio::test(start_paused = true)]`. See the [module](super) for an example.
+/// An in-memory network, for tests with `#[tokio::test(start_paused = true)]`. See the
+/// [module](super) for an example.
 ///
-/// It carries only the traffic of chisme, with a latency of 1 ms. Clones control the same network. Faults add up, and last
-/// until [`heal`](Self::heal). A fault that names an unknown host, or would do nothing, panics: a typo must not make a
-/// test pass.
+/// The network carries only chisme's own traffic, with a latency of 1 ms. Clones control the same
+/// network. Faults accumulate, and last until [`heal`](Self::heal). A fault that names an unknown
+/// host or would have no effect panics, so that a typo cannot make a test pass.
 #[derive(Clone, Debug)]
 pub struct Network {
     state: SharedState,
@@ -26,7 +27,7 @@ pub struct Network {
 }
 
 impl Network {
-    /// Returns a network without hosts. All chance in the run follows from `rng_seed`.
+    /// Creates a network without hosts. `rng_seed` determines all of its randomness.
     pub fn new(rng_seed: u64) -> Self {
         Self { state: SharedState::new(rng_seed), rng_seed, started: Instant::now() }
     }
@@ -68,28 +69,31 @@ impl Network {
         }
     }
 
-    /// Drops this share of all packets between hosts, from 0.0 to 1.0.
+    /// Drops this fraction of the packets between hosts, from 0.0 to 1.0.
     ///
     /// # Panics
     /// Panics if `share` is out of range.
     #[track_caller]
     pub fn loss(&self, share: f64) {
-        assert!((0.0..=1.0).contains(&share), "loss is a share from 0.0 to 1.0, not {share}");
+        assert!((0.0..=1.0).contains(&share), "loss must be from 0.0 to 1.0, not {share}");
         self.state.lock().loss = share;
     }
 
-    /// Ends all partitions and the packet loss. It restarts no node.
+    /// Removes all partitions and packet loss. Does not restart nodes.
     pub fn heal(&self) {
         let mut state = self.state.lock();
         state.cuts.clear();
         state.loss = 0.0;
     }
 
-    /// Kills the nodes of a host, as SIGKILL does. The host stays up and refuses their packets, so peers know within
-    /// milliseconds. Start a new node on the host to restart the service.
+    /// Kills the nodes on a host, like SIGKILL.
     ///
-    /// The nodes send nothing more. Await [`stopped`](crate::Cluster::stopped) before you read their handles, which show the
-    /// old view until then. Abort your own tasks yourself.
+    /// The host stays up and refuses packets to their ports, so peers detect the crash within
+    /// milliseconds. To restart the service, start a new node on the host.
+    ///
+    /// The nodes stop sending immediately. Their handles show the old view until
+    /// [`stopped`](crate::Cluster::stopped) returns, so await it before you read them. Your own
+    /// tasks keep running until you abort them.
     ///
     /// # Panics
     /// Panics if no node runs on the host.

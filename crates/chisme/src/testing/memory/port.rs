@@ -1,4 +1,4 @@
-//! The port of a node in a network in memory: datagrams, ICMP errors and lifelines.
+//! A node's port on the in-memory network: datagrams, ICMP errors and lifelines.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};

@@ -1,4 +1,4 @@
-//! The hosts of a network in memory, their open ports, and the faults between them.
+//! The state of the in-memory network: hosts, open ports and faults.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

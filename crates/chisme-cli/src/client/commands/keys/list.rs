@@ -65,7 +65,7 @@ pub(crate) async fn list(client: &Client, json: bool) -> anyhow::Result<ExitCode
 
 fn as_text(line: &Line, members: usize) -> String {
     let Line { key, seals, accepts, missing, here } = line;
-    let mut text = format!("{key}  {seals} of {members} members seal with it, {accepts} accept it");
+    let mut text = format!("{key}  {seals} of {members} members send with it, {accepts} accept it");
     if let Some(KeyRow { cookie, last_used, .. }) = here {
         text += &match last_used {
             Some(at) => format!(" ({cookie}; last used at {at})"),
@@ -73,7 +73,7 @@ fn as_text(line: &Line, members: usize) -> String {
         };
     }
     if !missing.is_empty() {
-        text += &format!("; missing at {}", names(missing));
+        text += &format!("; missing on {}", names(missing));
     }
     text + "\n"
 }

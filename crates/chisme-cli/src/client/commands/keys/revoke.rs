@@ -57,7 +57,7 @@ pub(crate) async fn revoke_others(
     if !others.is_empty() {
         // To send them the key would tell it to everybody who has theirs.
         bail!(
-            "{key} is the key of this agent, and others still seal with another one: {}",
+            "{key} is this agent's key, but these members still send with a different key: {}",
             names(&others)
         );
     }
@@ -73,7 +73,7 @@ fn warn_of_next_start(unsaved: &[String]) {
     if !unsaved.is_empty() {
         let unsaved = names(unsaved);
         complain(&format!(
-            "these members have not saved the cookie themselves: make sure that they find it at their next start: {unsaved}"
+            "these members have not saved the cookie themselves; provide it before they restart: {unsaved}"
         ));
     }
 }
@@ -84,7 +84,7 @@ fn confirmed(missing: &[String], members: usize) -> ExitCode {
         return ExitCode::SUCCESS;
     }
     complain(&format!(
-        "{} of {members} members have not confirmed it: {} (a member that restarted with a revoked cookie is locked out: give it the current cookie and restart it. `chisme keys` shows the keys of the members that are up)",
+        "{} of {members} members have not confirmed the revocation: {} (a member that restarted with a revoked cookie is locked out: give it the current cookie and restart it. `chisme keys` shows the keys of the members that are up)",
         missing.len(),
         names(missing)
     ));

@@ -17,7 +17,7 @@ use crate::client::connection::{Client, ClientError};
 const RESTART_TIME: Duration = Duration::from_secs(60);
 
 /// What to do about members that are missing before any key has been replaced.
-pub(super) const MISSING_ADVICE: &str = "bring them back and repeat the command. If a member is gone for good, run `chisme forget NAME` if it is down, or wait a minute if it has left. Or add --without-missing: then they need the new cookie to come back";
+pub(super) const MISSING_ADVICE: &str = "bring them back and retry. If a member is gone for good, run `chisme forget NAME` if it is down, or wait a minute if it has left. Or add --without-missing; the missing members then need the new cookie to rejoin";
 
 /// Tracks the expected members during one command.
 pub(super) struct Roster {

@@ -1,7 +1,7 @@
-//! `chisme keys rotate`: changes the cookie of all members while the cluster runs.
+//! `chisme keys rotate`: zero-downtime key rotation across the cluster.
 //!
-//! First all members accept the new key, then they seal with it, and then they reject all others. Each step waits for the
-//! one before, because members must always understand each other.
+//! All members first accept the new key, then send with it, then reject all other keys. Each step
+//! waits for the previous step, so that members can authenticate each other throughout.
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -56,7 +56,7 @@ pub(crate) async fn rotate(
     let has_saved_own = before.iter().any(|row| row.name == own && row.saved);
     if file.is_none() && !has_saved_own {
         bail!(
-            "{own} has not saved its present cookie, so it could not save a new one: run `chisme cookie --output new-cookie`, then `chisme keys rotate --cookie-file new-cookie`, and start it with that cookie from then on"
+            "{own} has not saved its current cookie, so it could not save a new one: run `chisme cookie --output new-cookie`, then `chisme keys rotate --cookie-file new-cookie`, and start it with that cookie from then on"
         );
     }
     warn_of_silent(&before);
@@ -71,7 +71,7 @@ pub(crate) async fn rotate(
     let unsaved = seal_until_saved(&rotation.client, &before, &rotation.key).await?;
     if file.is_none() && unsaved.contains(&own) {
         bail!(
-            "{}: {own} has not saved the new cookie, so no file has it for sure. All keys stay accepted: look at the log of {own}, then repeat the command",
+            "{}: {own} has not saved the new cookie, so it may exist only in memory. All keys stay accepted: check the log of {own}, then retry",
             rotation.key
         );
     }
@@ -95,7 +95,7 @@ impl Rotation {
     async fn until_taken(&mut self, step: KeyStep) -> anyhow::Result<()> {
         let what = match step {
             KeyStep::Accept => "accept the new key",
-            KeyStep::Seal => "seal with the new key",
+            KeyStep::Seal => "send with the new key",
             KeyStep::Only => "reject all other keys",
         };
         let end = Instant::now() + self.timeout;
@@ -113,7 +113,7 @@ impl Rotation {
             let state = format!("{}: {done} of {all} members {what}; missing: {listed}", self.key);
             if Instant::now() >= end {
                 if self.without_missing {
-                    complain(&format!("{state} (going on without them)"));
+                    complain(&format!("{state} (continuing without them)"));
                     self.roster.skip(missing);
                     return Ok(());
                 }

@@ -1,4 +1,4 @@
-//! Sends one step of a key change to all members, and finds the members that have not taken it.
+//! Sends one step of a key change to all members, and finds the members that have not applied it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -54,7 +54,7 @@ pub(super) fn expect_no_refusal(
         return Ok(());
     }
     bail!(
-        "{key}: refused by {}: another change of keys runs, or the key was revoked there (repeat the command in 10 seconds)",
+        "{key}: refused by {}: another key change is in progress, or the key was revoked there (retry in 10 seconds)",
         names(&refuse)
     );
 }

@@ -1,4 +1,4 @@
-//! Tells the operator which members a key change has missed.
+//! Warns the operator about members that missed a key change.
 
 use chisme_terminal::{complain, out};
 
@@ -9,13 +9,13 @@ use crate::client::connection::Client;
 const MAX_NAMES: usize = 10;
 
 /// The end of the message about members that are away when the others reject the old key.
-pub(super) const NEED_COOKIE: &str = "need the new cookie to come back";
+pub(super) const NEED_COOKIE: &str = "need the new cookie to rejoin";
 
 /// Names the members that have the new cookie only in memory. The others refuse them after a restart.
 pub(super) fn warn_of_unsaved(unsaved: &[String]) {
     if !unsaved.is_empty() {
         complain(&format!(
-            "these members cannot save the new cookie, and need it before they start again: {}",
+            "these members cannot save the new cookie, and need it before they restart: {}",
             names(unsaved)
         ));
     }

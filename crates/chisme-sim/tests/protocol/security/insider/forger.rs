@@ -1,4 +1,4 @@
-//! Forges authentic datagrams, built independently from PROTOCOL.md.
+//! Forges authentic datagrams, built independently from protocol.md.
 
 use std::net::SocketAddr;
 
