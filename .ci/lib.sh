@@ -4,7 +4,7 @@ as_root=()
 [ "$(id -u)" -eq 0 ] || as_root=(sudo)
 
 # The members of the workspace that are not published, as arguments of cargo.
-unpublished=(--exclude chisme-architecture --exclude chisme-fuzz --exclude chisme-figures)
+unpublished=(--exclude chisme-book --exclude chisme-architecture --exclude chisme-fuzz --exclude chisme-figures)
 
 step() { printf '\n== %s\n' "$*"; }
 

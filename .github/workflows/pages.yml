@@ -1,4 +1,4 @@
-# Publishes target/site on GitHub Pages. In the repository's settings, the source of Pages must be "GitHub Actions".
+# Publishes the book and the playground on GitHub Pages. In the repository's settings, the source of Pages must be "GitHub Actions".
 name: Pages
 on:
   push:
@@ -19,6 +19,10 @@ jobs:
       - uses: actions/checkout@v4
       - name: Build and test playground.html
         run: .ci/nightly playground
+      - name: Render the book
+        run: |
+          cargo install --locked mdbook --version 0.5.2
+          SOURCE_URL="$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/main" crates/chisme-book/build
       - uses: actions/upload-pages-artifact@v3
         with:
           path: target/site
@@ -30,7 +34,7 @@ jobs:
       id-token: write
     environment:
       name: github-pages
-      url: ${{ steps.deploy.outputs.page_url }}playground.html
+      url: ${{ steps.deploy.outputs.page_url }}
     steps:
       - id: deploy
         uses: actions/deploy-pages@v4

@@ -1,12 +1,12 @@
-//! Runs the unit tests of the chaos test: each checker can fail, and each promise is still in its
-//! guide. The chaos test itself takes minutes and needs root: see `chaos/README.md`.
+//! Runs the unit tests of the chaos test: each checker can fail, and each promise is still on the
+//! guarantees page. The chaos test itself takes minutes and needs root: see `chaos/README.md`.
 
 use std::process::Command;
 
 use crate::harness::needs;
 
 #[test]
-fn checkers_detect_broken_promises_and_quote_the_guides() {
+fn checkers_detect_broken_promises_and_quote_the_guarantees() {
     let Some(python) = needs::python(10) else { return };
     let output = Command::new(python)
         .args(["-B", "-m", "unittest"])

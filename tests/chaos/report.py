@@ -76,7 +76,7 @@ def _count_missed_in(history: History, round_: Round) -> int:
 def _explain(verdict: Verdict) -> list[str]:
     lines = [f"{verdict.status.value}: {verdict.promise.name} ({verdict.promise.kind.value})"]
     for quote in verdict.promise.quotes:
-        lines.append(f'  {quote.guide.value}: "{quote.text}"')
+        lines.append(f'  guarantees.md: "{quote.text}"')
     for finding in verdict.findings:
         lines += _explain_finding(finding)
     return lines

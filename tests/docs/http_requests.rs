@@ -1,4 +1,4 @@
-//! The HTTP requests that the guide of the agent shows.
+//! The HTTP requests shown in the book's HTTP API reference.
 
 use std::path::Path;
 use std::process::Command;
@@ -10,7 +10,7 @@ use crate::harness::{Loopback, Run, Spec};
 fn requests_of_the_guide_work() {
     let loopback = Loopback::new();
     let n1 = Spec::named("n1").no_seeds().bind(&loopback.at(1)).start_ready();
-    let guide = concat!(env!("CARGO_MANIFEST_DIR"), "/README.md");
+    let guide = concat!(env!("CARGO_MANIFEST_DIR"), "/../chisme-book/src/reference/http-api.md");
     let guide = std::fs::read_to_string(guide).expect("the guide");
     let is_request = |line: &&str| line.starts_with("curl ") || line.starts_with("SOCKET=");
     let requests: Vec<_> = guide.lines().filter(is_request).collect();

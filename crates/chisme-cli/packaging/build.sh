@@ -4,7 +4,8 @@
 #   build.sh deb [FOLDER]   a Debian package, into FOLDER or the present one
 #   build.sh wheel [FOLDER] a Python wheel, for `pipx run chisme`; needs `pip install wheel`
 #   build.sh binary         only the binary; prints its path
-# BINARY=FILE: takes that binary, and builds none.
+# BINARY=FILE: packages that binary instead of building one.
+# DEB_MAINTAINER='NAME <EMAIL>': the maintainer of the Debian package.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 root=$(cd "$here/../../.." && pwd)
@@ -57,14 +58,14 @@ deb() {
 Package: chisme
 Version: $version
 Architecture: $architecture
-Maintainer: The chisme developers <chisme@example.org>
+Maintainer: ${DEB_MAINTAINER:-Local build <$(id -un)@localhost>}
 Section: net
 Priority: optional
 Recommends: systemd
 Installed-Size: $(du -sk "$package/usr" | cut -f1)
 Description: gossip-based cluster membership
- An agent that finds the other hosts of a cluster by DNS, detects failures in
- seconds, and tells programs in any language which services run where.
+ An agent that joins a cluster through DNS seeds, detects failures in seconds,
+ and provides service discovery to programs in any language.
 END
     cat >"$package/DEBIAN/postinst" <<'END'
 #!/bin/sh
@@ -98,7 +99,7 @@ wheel() {
 Metadata-Version: 2.1
 Name: chisme
 Version: $version
-Summary: Gossip-based cluster membership: seeded by DNS, authenticated by a cookie
+Summary: Gossip-based cluster membership and service discovery agent
 License: MIT OR Apache-2.0
 END
     cat >"$package/chisme-$version.dist-info/WHEEL" <<END

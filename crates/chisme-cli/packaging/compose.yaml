@@ -1,17 +1,17 @@
 # A cluster of agents in containers: `docker compose up --scale node=5`
-# They find each other by the name `node`, for which the DNS of the engine has the addresses of all containers.
+# They discover each other through the name `node`, which the container engine's DNS resolves to all containers.
 version: "3.8"
 services:
   node:
     image: ${CHISME_IMAGE:-chisme}
     environment:
-      CHISME_SNAME: node # followed by @ and the id of the container
+      CHISME_SNAME: node # followed by @ and the container ID
       CHISME_COOKIE: ${CHISME_COOKIE:-for-trying-out-only}
       CHISME_CONNECT: node
       CHISME_HTTP: "[::]:4780" # all addresses
-      CHISME_HTTP_WRITE: ${CHISME_HTTP_WRITE:-false} # true: programs may register their services there
+      CHISME_HTTP_WRITE: ${CHISME_HTTP_WRITE:-false} # true lets programs register services over HTTP
       CHISME_EVENTS: json # `docker compose logs` shows each change
-    # One port of this host for each container has its page and its API: `docker compose ps`.
+    # Publishes each container's status page and API on a host port: see `docker compose ps`.
     ports: ["127.0.0.1::4780"]
     healthcheck:
       test: [CMD, /chisme, wait, --members, "1", --timeout, 1s]

@@ -24,7 +24,7 @@ CATCH_UP_TIMEOUT = 10
 # Agents that reject each other's keys cannot converge, so the lab gives up sooner.
 LOCKOUT_TIMEOUT = 10
 # The single-fault promises are about a cluster at rest. A join or a departure may cause `missed`
-# for up to 11 s (PROTOCOL.md, Records and messages).
+# for up to 11 s (protocol.md, Records and messages).
 WARM_UP = 12
 # Writes also happen while the cluster heals.
 WRITING_AFTER_HEALING = 1

@@ -1,6 +1,6 @@
 """The faults. Each one ends by itself.
 
-In a single-fault round, a fault stays within the limits for which the guides promise that no
+In a single-fault round, a fault stays within the limits for which guarantees.md promises that no
 member is reported down. In a mixed round it goes beyond them.
 """
 
@@ -149,7 +149,7 @@ async def clock(context: Context) -> None:
 async def rotate(context: Context) -> None:
     """Runs `chisme keys rotate`.
 
-    As the guide advises, the command does not talk to an agent that has just started.
+    As guarantees.md requires, the command does not talk to an agent that has just started.
     """
     recorder = context.cluster.recorder
     shuffled = context.rng.sample(context.cluster.hosts, len(context.cluster.hosts))

@@ -1,4 +1,4 @@
-"""The promises of the guides, each with a checker that judges a history.
+"""The promises of the guarantees page, each with a checker that judges a history.
 
 A checker sees only the history. It shares no code with chisme, and does not know the lab.
 """

@@ -2,13 +2,15 @@
 
 from history.entries import Rotated
 from history.index import History, Round
-from promises.promise import Cases, Guide, Held, Kind, Quote, Violation, promise
+from promises.promise import Cases, Held, Kind, Quote, Violation, promise
 
 
 @promise(
     Kind.TIMING,
-    Quote(Guide.LIBRARY, "Each node knows which others are up, where they are,"),
-    Quote(Guide.ARCHITECTURE, "After a partition every view is whole again"),
+    Quote(
+        "Within 60 s after faults end, all running nodes list each other as alive, at their"
+        " current addresses."
+    ),
 )
 def views_converge(history: History) -> Cases:
     """Every agent sees all members as alive, at their present addresses, and has joined."""
@@ -22,7 +24,7 @@ def views_converge(history: History) -> Cases:
 
 @promise(
     Kind.TIMING,
-    Quote(Guide.LIBRARY, "tags, and the services that it offers. All see it within a second"),
+    Quote("After faults end, every node has each member's current tags and services within 60 s."),
 )
 def records_converge(history: History) -> Cases:
     """Every agent has the tags and services that each member's own agent has confirmed."""
@@ -32,10 +34,7 @@ def records_converge(history: History) -> Cases:
 
 @promise(
     Kind.TIMING,
-    Quote(
-        Guide.AGENT,
-        "| `billing.service.chisme.internal` | the addresses of all running instances |",
-    ),
+    Quote("Once views agree, DNS returns the addresses of exactly the running instances."),
 )
 def dns_converges(history: History) -> Cases:
     """Every agent answers with the addresses of exactly the running instances."""

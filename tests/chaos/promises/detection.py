@@ -2,36 +2,39 @@
 
 from history.entries import Connection, Fault, Frozen, MemberEvent, Stopped
 from history.index import History, Round
-from promises.promise import Cases, Guide, Held, Kind, Quote, Violation, promise
+from promises.promise import Cases, Held, Kind, Quote, Violation, promise
 
 # Without lifelines, detection takes over 3 s. Benchmarks measure the exact time.
 CRASH_DETECTION_SECONDS = 1
 
 
-@promise(Kind.TIMING, Quote(Guide.ARCHITECTURE, "A member that leaves is never reported as down"))
+@promise(Kind.TIMING, Quote("A member that leaves gracefully is reported as left, not down."))
 def leave_is_not_down(history: History) -> Cases:
     yield from check_nobody_down(history, Fault.LEAVE)
 
 
-@promise(
-    Kind.TIMING,
-    Quote(Guide.README, "If the kernel of its host answers meanwhile, it may be frozen for 10 s"),
-)
+@promise(Kind.TIMING, Quote("A process that freezes for up to 10 s is not reported down."))
 def frozen_is_not_down(history: History) -> Cases:
     yield from check_nobody_down(history, Fault.FREEZE)
 
 
-@promise(Kind.TIMING, Quote(Guide.README, "At 30 % packet loss, no running node is reported down."))
+@promise(Kind.TIMING, Quote("At 30% packet loss, no running member is reported down."))
 def loss_is_not_down(history: History) -> Cases:
     yield from check_nobody_down(history, Fault.LOSS)
 
 
-@promise(Kind.TIMING, Quote(Guide.LIBRARY, "A jump of the system time does not make a member down"))
+@promise(Kind.TIMING, Quote("A jump of the system clock does not make a member down."))
 def clock_jump_is_not_down(history: History) -> Cases:
     yield from check_nobody_down(history, Fault.CLOCK)
 
 
-@promise(Kind.TIMING, Quote(Guide.LIBRARY, "it crashed, was cut off, or was stopped for too long"))
+@promise(
+    Kind.TIMING,
+    Quote(
+        "While the network works, crashes and freezes of some members do not get the other members"
+        " reported down."
+    ),
+)
 def bystander_is_not_down(history: History) -> Cases:
     """While the network works, agents that run undisturbed do not lose each other."""
     process_faults = {Fault.KILL, Fault.LEAVE, Fault.FREEZE, Fault.CLOCK}
@@ -48,7 +51,7 @@ def bystander_is_not_down(history: History) -> Cases:
         yield _check_none(round_, lost)
 
 
-@promise(Kind.TIMING, Quote(Guide.AGENT, "They show at once that a process has ended"))
+@promise(Kind.TIMING, Quote("A crashed process is reported down by all members within 1 s."))
 def crash_is_detected(history: History) -> Cases:
     """All other agents report a killed agent down within a second."""
     for round_ in history.single_fault_rounds(Fault.KILL):

@@ -15,7 +15,7 @@ from history.entries import (
     Snapshot,
 )
 from history.index import History
-from promises.promise import Cases, Guide, Held, Kind, Quote, Violation, promise
+from promises.promise import Cases, Held, Kind, Quote, Violation, promise
 
 # The events that are only allowed for a member that is up.
 ABOUT_PRESENT_MEMBER = ("down", "left", "suspect", "busy", "recovered", "updated")
@@ -24,9 +24,8 @@ ABOUT_PRESENT_MEMBER = ("down", "left", "suspect", "busy", "recovered", "updated
 @promise(
     Kind.SAFETY,
     Quote(
-        Guide.ARCHITECTURE,
-        "For each member, `Up` alternates with `Down` or `Left`. The events always add up to what"
-        " `members()` returns.",
+        "For each member, `Up` alternates with `Down` or `Left`, and the events add up to the"
+        " member list."
     ),
 )
 def events_add_up(history: History) -> Cases:
@@ -41,10 +40,7 @@ def events_add_up(history: History) -> Cases:
                 yield Violation(round_.end, "events differ from the member list", detail)
 
 
-@promise(
-    Kind.SAFETY,
-    Quote(Guide.AGENT, "A client that connects again with `Last-Event-ID` misses nothing"),
-)
+@promise(Kind.SAFETY, Quote("An HTTP client that reconnects with `Last-Event-ID` misses nothing."))
 def last_event_id(history: History) -> Cases:
     """A flaky reader gets what the steady reader next to it gets.
 

@@ -19,29 +19,25 @@ from history.entries import (
     Started,
 )
 from history.index import NEVER, History, Message
-from promises.promise import Cases, Guide, Held, Kind, Quote, Violation, promise
+from promises.promise import Cases, Held, Kind, Quote, Violation, promise
 
 SEPARATE_CLUSTERS = Quote(
-    Guide.LIBRARY,
-    "**Nodes that have formed a cluster of their own are another cluster until the two meet.**"
-    " Their readers may hear nothing of a sender that has ended by then.",
+    "Nodes that formed their own cluster are a separate cluster until the two meet. Their readers"
+    " may hear nothing of a sender that has stopped by then."
 )
 ORDER = Quote(
-    Guide.LIBRARY,
-    "| order | that of each sender, also across its restarts; `Missed` comes before its later"
-    " messages, also after a restart if this node knew the earlier process.",
+    "Messages from one sender arrive in order and at most once, with `Missed` before any gap."
 )
 
 
 @promise(
     Kind.SAFETY,
     Quote(
-        Guide.LIBRARY,
-        "**If `publish` succeeds, every reader gets the message, or gets `Missed` after the message"
-        " was published.** That holds for each reader that subscribed before and keeps running,"
-        " under two conditions:",
+        "If `publish` succeeds, every reader gets the message, or gets `Missed` after the message"
+        " was published."
     ),
-    Quote(Guide.LIBRARY, "**While a partition lasts, a cache may be stale.**"),
+    Quote("The reader must have subscribed before and keep running."),
+    Quote("While a partition lasts, a cache may be stale"),
     SEPARATE_CLUSTERS,
 )
 def no_silent_loss(history: History) -> Cases:
@@ -59,7 +55,10 @@ def no_silent_loss(history: History) -> Cases:
             yield Violation(message.sent, "lost", detail)
 
 
-@promise(Kind.TIMING, Quote(Guide.LIBRARY, "when a lost message cannot be repaired within 3 s"))
+@promise(
+    Kind.TIMING,
+    Quote("A reader also gets `Missed` when a lost message cannot be repaired within 3 s"),
+)
 def timely_delivery(history: History) -> Cases:
     """The message or a `missed` arrives before the checkpoint, which waits 25 s for it."""
     for delivery, deadline in _due_deliveries(history):
@@ -128,7 +127,7 @@ def missed_before_gap(history: History) -> Cases:
             newest[node] = message.sent
 
 
-@promise(Kind.SAFETY, Quote(Guide.LIBRARY, "every reader gets the message"))
+@promise(Kind.SAFETY, Quote("A message arrives with its content, topic and sender unchanged."))
 def message_content(history: History) -> Cases:
     """A message arrives with the content, topic and sender with which it was published."""
     for entry in history.all(Received):
@@ -149,13 +148,9 @@ def message_content(history: History) -> Cases:
 @promise(
     Kind.SAFETY,
     Quote(
-        Guide.LIBRARY,
-        "it is a member, also if all its peers have left or exited | returns when two peers have"
-        " the message, or one after a second; fails with `NotConfirmed` if none has after 5 s."
-        " Without peers, like `First`",
+        "`publish` succeeds only after another member has the message, unless the node has no"
+        " peers."
     ),
-    Quote(Guide.LIBRARY, "waits up to 5 s, then fails with `NotJoined`"),
-    Quote(Guide.LIBRARY, "members are unreachable, and nobody answers | fails with `CutOff`"),
 )
 def publish_confirmation(history: History) -> Cases:
     """A publish request fails if no packet can leave the host until it returns.
@@ -174,10 +169,7 @@ def publish_confirmation(history: History) -> Cases:
 
 @promise(
     Kind.SAFETY,
-    Quote(
-        Guide.LIBRARY,
-        "`PublishError::may_have_been_delivered` says whether a retry may duplicate the message.",
-    ),
+    Quote("If `PublishError::may_have_been_delivered` is false, no reader gets the message."),
 )
 def publish_error(history: History) -> Cases:
     """An error says whether the message may have been delivered. If not, no reader gets it."""
@@ -197,9 +189,9 @@ def publish_error(history: History) -> Cases:
 @promise(
     Kind.TIMING,
     Quote(
-        Guide.LIBRARY,
-        "members keep the last 60 s of messages, up to 1 MiB, for those that lack them",
+        "After a partition or freeze shorter than 60 s, readers receive the messages themselves."
     ),
+    Quote("No process may stop meanwhile"),
 )
 def catch_up(history: History) -> Cases:
     """After one fault that is shorter than a minute and ends no process, no message is missing.

@@ -16,29 +16,23 @@ from history.entries import (
     Thawed,
 )
 from history.index import NEVER, History
-from promises.promise import Cases, Guide, Held, Kind, Quote, Violation, promise
+from promises.promise import Cases, Held, Kind, Quote, Violation, promise
 
 # How far apart two readers of one agent may see the same moment, in seconds. It includes the
-# 500 ms within which several `missed` become one (PROTOCOL.md, Records and messages).
+# 500 ms within which several `missed` become one (protocol.md, Records and messages).
 EVENT_DELAY = 1.5
-# How long a join may cause `missed` (PROTOCOL.md, Records and messages, rule 5).
+# How long a join may cause `missed` (protocol.md, Records and messages, rule 5).
 JOIN_SECONDS = 5
 # After so long, each side of a partition has called the other side down, or is cut off.
 PARTITION_DETECTION_SECONDS = 15
 
-PARTITION = Quote(
-    Guide.LIBRARY,
-    "The reader gets `Missed` when its node finds itself cut off or calls a member down, and again"
-    " when the partition heals.",
-)
 REASONS = Quote(
-    Guide.LIBRARY,
-    "It comes when the node joins, is cut off, returns, was frozen or takes a new session,"
-    " when a member is down or comes back,",
+    "A reader gets `Missed` when its node is cut off or reconnects, and when a member goes down or"
+    " comes back."
 )
 
 
-@promise(Kind.TIMING, PARTITION, REASONS)
+@promise(Kind.TIMING, REASONS)
 def missed_when_in_doubt(history: History) -> Cases:
     """`missed` accompanies the events `cut_off`, `reconnected`, `down`, and `up` after `down`."""
     for node in history.nodes:
@@ -52,7 +46,7 @@ def missed_when_in_doubt(history: History) -> Cases:
                 yield Violation(event.time, f"no missed after {event.kind}", detail)
 
 
-@promise(Kind.TIMING, PARTITION)
+@promise(Kind.TIMING, REASONS)
 def partition_causes_missed(history: History) -> Cases:
     """Each reader gets `missed` during a long partition and after it, whatever the events say."""
     for round_ in history.single_fault_rounds(Fault.PARTITION):
@@ -72,12 +66,11 @@ def partition_causes_missed(history: History) -> Cases:
 
 @promise(
     Kind.TIMING,
-    REASONS,
     Quote(
-        Guide.LIBRARY,
-        "A graceful restart of another member causes none, unless it leaves this node alone in a"
-        " cluster of three or more.",
+        "A graceful restart of another member causes no `Missed`, unless it leaves this node"
+        " alone."
     ),
+    Quote("The first 5 s after this node joins are exempt."),
 )
 def no_needless_missed(history: History) -> Cases:
     """Without a fault, or with graceful restarts only, a reader gets `missed` only for a join."""

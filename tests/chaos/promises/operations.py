@@ -7,23 +7,19 @@ from signal import SIGKILL
 from history.entries import Exited, Fault, Led, Panicked, RecordRead, Rotated, Usage
 from history.index import History, Round
 from promises.detection import check_nobody_down
-from promises.promise import Cases, Guide, Held, Kind, Quote, Violation, promise
+from promises.promise import Cases, Held, Kind, Quote, Violation, promise
 
 LEADER_RESTARTED = "one of the two leaders had started in the same round"
 
 MAX_DESCRIPTORS = 250
-# The guides give no figures for these two. They are several times what a debug build needs.
+# These two limits detect leaks. They are several times what a debug build needs.
 MAX_RESIDENT_KIB = 40 * 1024
 MAX_LOG_BYTES_PER_MINUTE = 100_000
 
 
 @promise(
     Kind.SAFETY,
-    Quote(
-        Guide.AGENT,
-        "tags and services that were set at run time are there again when an agent with the same"
-        " name starts in the same runtime directory",
-    ),
+    Quote("Tags and services that were set at run time survive an agent restart."),
 )
 def record_survives_restart(history: History) -> Cases:
     """An agent has its last confirmed record, or the result of a change that got no answer."""
@@ -37,12 +33,9 @@ def record_survives_restart(history: History) -> Cases:
 
 @promise(
     Kind.SAFETY,
-    Quote(Guide.AGENT, "Another cookie, without a break"),
-    Quote(
-        Guide.AGENT,
-        "Exit status 0 means that every member that the agent knows has confirmed all three steps.",
-    ),
-    Quote(Guide.AGENT, "then names the missing members and exits with status 1"),
+    Quote("Without other faults, `chisme keys rotate` succeeds and no member is reported down."),
+    Quote("Exit status 0 means that every member known to the agent accepts only the new key."),
+    Quote("Otherwise the command names the missing members and exits with status 1."),
 )
 def key_rotation(history: History) -> Cases:
     """After status 0, all members have the new key only. Otherwise the command names the culprits.
@@ -58,10 +51,7 @@ def key_rotation(history: History) -> Cases:
                 yield _check_failure(history, round_, rotation)
 
 
-@promise(
-    Kind.SAFETY,
-    Quote(Guide.LIBRARY, "If a leader is cut off, it stops before its successor begins"),
-)
+@promise(Kind.SAFETY, Quote("A leader stops before its successor begins."))
 def single_leader(history: History) -> Cases:
     """When a node begins to lead, the terms of all other nodes are over."""
     last_terms: dict[int, Led] = {}
@@ -81,9 +71,8 @@ def single_leader(history: History) -> Cases:
 
 @promise(
     Kind.SAFETY,
-    Quote(Guide.CAPACITY, "The node itself keeps fewer than 250 descriptors"),
-    Quote(Guide.ARCHITECTURE, "a faulty member or a flood cannot exhaust memory"),
-    Quote(Guide.AGENT, "SIGTERM and Ctrl-C leave gracefully"),
+    Quote("Under faults, an agent does not exit, panic, or leak memory or file descriptors."),
+    Quote("allows 40 MiB and fewer than 250 descriptors"),
 )
 def agent_stays_healthy(history: History) -> Cases:
     """No agent exits by itself, panics, or leaks memory, descriptors or log lines."""

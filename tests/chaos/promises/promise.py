@@ -8,25 +8,19 @@ from pathlib import Path
 from history.index import History
 
 REPOSITORY = Path(__file__).resolve().parents[3]
-
-
-class Guide(Enum):
-    README = "README.md"
-    LIBRARY = "crates/chisme/README.md"
-    AGENT = "crates/chisme-cli/README.md"
-    CAPACITY = "crates/chisme-cli/CAPACITY.md"
-    ARCHITECTURE = "crates/README.md"
+GUARANTEES = "crates/chisme-book/src/explanation/guarantees.md"
 
 
 @dataclass(frozen=True)
 class Quote:
-    guide: Guide
+    """A sentence of the guarantees page."""
+
     text: str
 
-    def is_in_guide(self) -> bool:
+    def is_on_page(self) -> bool:
         """Compares word for word. Line breaks do not matter."""
-        guide = (REPOSITORY / self.guide.value).read_text(encoding="utf-8")
-        return " ".join(self.text.split()) in " ".join(guide.split())
+        page = (REPOSITORY / GUARANTEES).read_text(encoding="utf-8")
+        return " ".join(self.text.split()) in " ".join(page.split())
 
 
 class Kind(Enum):

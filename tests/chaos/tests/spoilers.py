@@ -322,7 +322,7 @@ def tag_is_lost(story: Story) -> None:
 @breaks(operations.key_rotation, "status 0, but a member is locked out")
 def rotation_only_warns_of_lockout(story: Story) -> None:
     story.change_agents([3], keys=OLD_KEYS, members=MEMBERS[2:])
-    story.change(story.find(Rotated), output="need the new cookie to come back: n3@lab.test")
+    story.change(story.find(Rotated), output="need the new cookie to rejoin: n3@lab.test")
 
 
 @breaks(operations.key_rotation, "status 0, but a member has not saved it")

@@ -21,7 +21,7 @@ from history.entries import (
 from history.index import History
 from promises import all_promises, convergence, messages, missed, operations
 from promises.known_misses import KNOWN_MISSES, KnownMiss
-from promises.promise import Guide, Promise, Quote
+from promises.promise import GUARANTEES, Promise, Quote
 from tests import spoilers
 from tests.spoilers import SPOILERS
 from tests.story import Story
@@ -33,16 +33,16 @@ def status(promise: Promise, story: Story) -> Status:
 
 
 class Quotes(unittest.TestCase):
-    def test_each_promise_is_still_in_its_guide(self) -> None:
+    def test_each_promise_is_on_the_guarantees_page(self) -> None:
         for promise in all_promises():
-            self.assertTrue(promise.quotes, f"{promise.name} quotes no guide")
+            self.assertTrue(promise.quotes, f"{promise.name} has no quote")
             for quote in promise.quotes:
                 with self.subTest(promise.name):
-                    problem = f'{quote.guide.value} no longer says "{quote.text}"'
-                    self.assertTrue(quote.is_in_guide(), f"{problem}: update quote and checker")
+                    problem = f'{GUARANTEES} no longer says "{quote.text}"'
+                    self.assertTrue(quote.is_on_page(), f"{problem}: update quote and checker")
 
     def test_invented_quote_is_not_found(self) -> None:
-        self.assertFalse(Quote(Guide.README, "Messages travel faster than light.").is_in_guide())
+        self.assertFalse(Quote("Messages travel faster than light.").is_on_page())
 
 
 class Checkers(unittest.TestCase):
@@ -83,7 +83,7 @@ class Checkers(unittest.TestCase):
 
 
 class Conditions(unittest.TestCase):
-    """The conditions that the guide states for its promises about messages."""
+    """The conditions that the guarantees page states for messages."""
 
     def test_message_is_due_when_the_partition_has_healed(self) -> None:
         story = Story(Fault.LEAVE)

@@ -1,0 +1,72 @@
+"""Runs tutorials of the book in one shell, in the current directory, as a reader would.
+
+Usage: tutorial.py PAGE...
+
+- A line `$ COMMAND` in a `console` block is run, and must succeed.
+- If output follows it, the command is repeated until it prints those lines. `...` stands for any text.
+- A `rust` block whose first line is `// PATH` is written to that file.
+"""
+
+import contextlib
+import os
+import re
+import shlex
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+# The deadline only ends a test that hangs.
+PRELUDE = r"""
+set -e
+trap 'echo "FAILED: $BASH_COMMAND" >&2; tail -n 20 ./*.log >&2' ERR
+expect() {
+    local command=$1 output pattern missing end=$((SECONDS + 120))
+    shift
+    while :; do
+        output=$(eval "$command" 2>&1 || true)
+        missing=
+        for pattern in "$@"; do grep -Eq -- "$pattern" <<<"$output" || missing=$pattern; done
+        [ -n "$missing" ] || return 0
+        [ $SECONDS -lt $end ] || { printf '%s\nprinted\n%s\nbut not %s\n' "$command" "$output" "$missing" >&2; return 1; }
+        sleep 0.2
+    done
+}
+"""
+
+
+def pattern(line):
+    """Returns an extended regular expression for a line of output, with any spacing between its words."""
+    words = [".*" if word == "..." else re.sub(r"([][(){}.*+?^$|\\])", r"\\\1", word) for word in line.split()]
+    return "^" + " +".join(words) + " *$"
+
+
+def statements(page):
+    for language, block in re.findall(r"^```(\w+).*?\n(.*?)^```", Path(page).read_text(), re.S | re.M):
+        if language == "rust" and block.startswith("// "):
+            yield f"printf %s {shlex.quote(block)} >{block.split()[1]}"
+        if language != "console":
+            continue
+        for step in ("\n" + block).split("\n$ ")[1:]:
+            command, *output = step.strip().split("\n")
+            if output:
+                yield shlex.join(["expect", command, *map(pattern, output)])
+            else:
+                # `set -e` alone would ignore a failure on the left of `&&`.
+                yield command if command.endswith("&") else shlex.join(["eval", command])
+
+
+def main():
+    script = [statement for page in sys.argv[1:] for statement in statements(page)]
+    shell = subprocess.Popen(["bash", "-c", "\n".join([PRELUDE, *script])], start_new_session=True)
+    try:
+        status = shell.wait()
+    finally:
+        # A tutorial that fails leaves its background commands behind.
+        with contextlib.suppress(OSError):
+            os.killpg(shell.pid, signal.SIGKILL)
+    print(f"{len(script)} steps, exit status {status}")
+    sys.exit(status)
+
+
+main()
