@@ -29,10 +29,14 @@ jobs:
       CARGO_INCREMENTAL: "0"
     steps:
       - uses: actions/checkout@v4
+        with:
+          # The job `upgrade` builds an earlier commit.
+          fetch-depth: 0
       - run: .ci/nightly ${{ matrix.job }}
       - name: Show the figures that moved
         if: ${{ !cancelled() }}
         run: |
+          # shellcheck disable=SC2016 # The backticks are Markdown.
           git diff --quiet || printf '````diff\n%s\n````\n' "$(git diff --unified=1)" >>"$GITHUB_STEP_SUMMARY"
       - name: Collect failing fuzz inputs and chaos histories
         if: ${{ failure() }}

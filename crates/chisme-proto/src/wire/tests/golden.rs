@@ -1,5 +1,5 @@
 //! Golden vectors: one datagram of each kind. A change of `golden.txt` changes the protocol for peers of
-//! other versions: see PROTOCOL.md, "Versions".
+//! other versions: see protocol.md, "Versions".
 //!
 //! Offsets are literal numbers, so that a change of the code under test cannot change them too.
 
@@ -172,6 +172,31 @@ fn refused() {
 }
 
 #[test]
+fn refusal_codes() {
+    let codes = [
+        RefusalBody::VERSION,
+        RefusalBody::NAME_KIND,
+        RefusalBody::NAME_CONFLICT,
+        RefusalBody::SESSION_TOO_FAR,
+        RefusalBody::FULL,
+        RefusalBody::REVOKED_KEY,
+    ];
+    check(FIXTURE, "refusal codes", &hex(&codes));
+}
+
+#[test]
+fn further_addresses() {
+    let welcome = Body::Welcome(Welcome { nonce: NONCE });
+    for (name, mut sender) in
+        [("further addresses", sender()), ("further addresses, both families", large_sender())]
+    {
+        sender.endpoints.add(addr("192.168.0.7:4747"));
+        sender.endpoints.add(addr("172.16.0.7:4747"));
+        check_body(name, &sender, &welcome);
+    }
+}
+
+#[test]
 fn echo_and_its_reply() {
     check_body(
         "echo",
@@ -219,6 +244,16 @@ fn key_derivation_is_stable() {
     check(FIXTURE, "key id and tag of nothing", &ids.join("\n"));
 }
 
+/// The password has white space at both ends, an upper-case letter and a character of two bytes.
+#[test]
+fn cluster_name_and_password_bytes_enter_both_keys() {
+    let cookie = StretchedCookie::stretch(&Cookie::new(" Contrase\u{f1}a\n").expect("valid"));
+    let ring = KeyRing::new(&cookie, &ClusterName::parse("prod-eu").expect("valid"));
+    let key = ring.primary();
+    check(FIXTURE, "key of a named cluster", &format!("{:08x} {}", key.id.0, hex(&key.tag(b""))));
+    check(FIXTURE, "encrypted leaving in a named cluster", &hex(&encrypted_leaving(&ring)));
+}
+
 #[test]
 fn keys() {
     let request = RequestId(300);
@@ -226,7 +261,8 @@ fn keys() {
     for (name, order) in [
         ("keys: report yours", KeyOrder::Report),
         ("keys: accept", KeyOrder::Accept(cookie.clone())),
-        ("keys: seal", KeyOrder::Seal(cookie)),
+        ("keys: seal", KeyOrder::Seal(cookie.clone())),
+        ("keys: only", KeyOrder::Only(cookie)),
         ("keys: revoke", KeyOrder::Revoke(ring().id())),
     ] {
         check_body(name, &sender(), &Body::Keys(KeysBody::Change { request, order }));
@@ -237,6 +273,10 @@ fn keys() {
 
 #[test]
 fn encryption_is_stable() {
+    check(FIXTURE, "encrypted leaving", &hex(&encrypted_leaving(&ring())));
+}
+
+fn encrypted_leaving(ring: &KeyRing) -> Vec<u8> {
     let header = Header {
         version: 1,
         kind: Kind::Leaving as u8,
@@ -246,8 +286,8 @@ fn encryption_is_stable() {
     };
     let mut datagram = envelope::start();
     Body::Leaving(0).append_to(&sender(), &mut datagram);
-    envelope::seal(ring().primary(), Some(Salt([7; 8])), &header, &mut datagram);
-    check(FIXTURE, "encrypted leaving", &hex(&datagram));
+    envelope::seal(ring.primary(), Some(Salt([7; 8])), &header, &mut datagram);
+    datagram
 }
 
 #[test]

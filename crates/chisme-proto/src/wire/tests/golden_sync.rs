@@ -104,6 +104,27 @@ fn member_digest() {
 }
 
 #[test]
+fn name_hash() {
+    let hash = NameHash::of(&NodeName::parse("N2@Host.example").expect("valid"));
+    check(FIXTURE, "name hash", &hex(&hash.to_bytes()));
+}
+
+/// Members share buckets here, so these vectors also fix how digests are summed.
+#[test]
+fn buckets_of_many_members() {
+    let mut digests = Digests::default();
+    for n in 0..100 {
+        let hash = NameHash::of(&NodeName::parse(&format!("n{n}@host")).expect("valid"));
+        digests.add(hash, Session::from_u64(n + 1), Progress { version: n, checkpoint: 2 * n });
+    }
+    check(FIXTURE, "digest of 100 members", &format!("{:016x}", digests.all.to_u64()));
+    for (name, bits) in [("sync: digests of 128", 1), ("sync: digests of 256", 2)] {
+        let short = digests.shortened(BucketBits::from_u8(bits).expect("at most 3"), 0x1234);
+        check_body(name, SyncBody::Buckets(Box::new(short), 1_232));
+    }
+}
+
+#[test]
 fn page_with_invalid_row_is_malformed() {
     let mut nowhere = row("n2@host", 0, MemberState::Alive);
     nowhere.update.endpoints = Endpoints::default();

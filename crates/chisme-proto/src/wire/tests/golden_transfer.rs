@@ -53,6 +53,22 @@ fn record_content() {
 }
 
 #[test]
+fn service_statuses() {
+    let mut lines = Vec::new();
+    for status in [
+        ServiceStatus::Starting,
+        ServiceStatus::Running,
+        ServiceStatus::Draining,
+        ServiceStatus::Paused,
+        ServiceStatus::Failing,
+    ] {
+        let record = Record::default().with_service(Service::new("web", 80).status(status));
+        lines.push(hex(&record_to_bytes(&record)));
+    }
+    check(FIXTURE, "content: each service status", &lines.join("\n"));
+}
+
+#[test]
 fn message_content() {
     let bytes = message_to_bytes("cache", &[1, 2, 3]);
     check(FIXTURE, "message content", &hex(&bytes));

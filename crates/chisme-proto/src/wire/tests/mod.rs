@@ -1,5 +1,6 @@
 //! Tests of the wire format: golden vectors fix the bytes, and property tests feed the parser hostile input.
 
+mod frozen;
 pub(crate) mod fuzz;
 mod fuzz_sync;
 mod fuzz_updates;
