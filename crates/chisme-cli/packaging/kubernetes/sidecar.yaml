@@ -55,7 +55,7 @@ spec:
             - { name: CHISME_COOKIE_FILE, value: /etc/chisme-cookie/cookie }
             # A pod that cannot join stays unready, so a rollout stops instead of splitting the cluster.
             - { name: CHISME_REQUIRE_SEEDS, value: "true" }
-            - { name: CHISME_CONNECT, value: billing-cluster }
+            - { name: CHISME_CONNECT, value: "billing-cluster" }
             # All IPv4 and IPv6 addresses.
             - name: CHISME_HTTP
               value: "[::]:4780"

@@ -33,7 +33,7 @@ spec:
             - { name: POD_NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
             # These two must match sidecar.yaml.
             - { name: CHISME_CLUSTER, value: "billing.$(POD_NAMESPACE)" }
-            - { name: CHISME_CONNECT, value: billing-cluster }
+            - { name: CHISME_CONNECT, value: "billing-cluster" }
             - { name: CHISME_COOKIE_FILE, value: /etc/chisme-cookie/cookie }
             - { name: CHISME_REQUIRE_SEEDS, value: "true" }
             - name: CHISME_HTTP
