@@ -1,8 +1,10 @@
 //! A member is identified by its name. It can change its address, and another member can reuse the
 //! old address.
 
+use std::net::Ipv4Addr;
+
 use crate::harness::cluster::NAME;
-use crate::harness::{Cluster, Dns, Net, Spec, secs, until, whenever_until};
+use crate::harness::{Cluster, Dns, Net, Run, Spec, secs, until, whenever_until};
 
 #[test]
 fn node_keeps_name_at_new_address() {
@@ -40,6 +42,31 @@ fn running_node_follows_address_of_its_host() {
     whenever_until("the members stay up", secs(8), || {
         cluster[1].since_without_suspicions(quiet).is_empty()
     });
+}
+
+/// A connection from or to the old address would stay silent when a process exits.
+#[test]
+fn lifelines_follow_an_address_change_in_both_directions() {
+    let Some(net) = Net::build(4) else { return };
+    let dns = Dns::start(&net);
+    Cluster::publish(&net, &dns, &[1, 2, 3]);
+    let spec = |number| Cluster::spec(&net, &dns, number).bind("0.0.0.0:4747");
+    let mut cluster = Cluster::of((1..=3).map(|number| spec(number).start()).collect());
+    cluster.expect_complete();
+    let connections = |filter: &str| {
+        let mut ss = net.host(3).command("ss");
+        ss.args(["-Htn", "state", "established", filter]);
+        Run::of(&mut ss).expect_success().lines().count()
+    };
+    let has_all_lifelines = |ip: Ipv4Addr| {
+        connections(&format!("src {ip}:4747")) == 2
+            && connections(&format!("src {ip} and dport 4747")) == 2
+    };
+    until("it has its lifelines", || has_all_lifelines(net.host(3).ip()));
+
+    let new = Ipv4Addr::new(10, 77, 0, 33);
+    net.host(3).move_to(new);
+    until("they have moved", || has_all_lifelines(new));
 }
 
 #[test]

@@ -24,11 +24,15 @@ const REBALANCE_DELAY_IN_CHURN: Duration = Duration::from_secs(2);
 
 /// The wait before this node opens a lifeline again. It doubles after each lifeline that was shorter than [`STABLE_LIFELINE_THRESHOLD`].
 const MIN_RECONNECT_BACKOFF: Duration = Duration::from_secs(1);
-const MAX_RECONNECT_BACKOFF: Duration = Duration::from_secs(300);
 const STABLE_LIFELINE_THRESHOLD: Duration = Duration::from_secs(10);
 
-/// The first wait for the path of a member. It doubles, too.
-const PATH_WAIT_BACKOFF: Duration = Duration::from_millis(200);
+/// Until the next attempt after TCP works again, a crash takes 4 s to detect instead of
+/// milliseconds (`lifelines_return_soon_after_a_firewall_has_reset_them`).
+const MAX_RECONNECT_BACKOFF: Duration = Duration::from_secs(8);
+
+/// The wait for the path of a member, which doubles, too. A path that is found ends the wait.
+const MIN_PATH_BACKOFF: Duration = Duration::from_millis(200);
+const MAX_PATH_BACKOFF: Duration = Duration::from_secs(300);
 
 /// The lifelines of this node.
 #[derive(Debug, Default)]
@@ -67,7 +71,23 @@ impl Lifelines {
     }
 
     pub(crate) fn on_change(&mut self, change: &StatusChange, cx: &mut Context<'_>) {
-        if !(change.changes_who_is_up || change.has_moved) || !cx.config.lifelines {
+        if change.changes_who_is_up || change.has_moved {
+            self.rebalance(cx);
+        }
+    }
+
+    /// This host has lost an address. Connections from it would stay silent when a member exits.
+    pub(crate) fn reopen(&mut self, cx: &mut Context<'_>) {
+        for lifeline in std::mem::take(&mut self.watched).into_iter().filter_map(|one| one.lifeline)
+        {
+            cx.output(Output::CloseLifeline(lifeline));
+        }
+        self.rebalance(cx);
+    }
+
+    /// The members or their addresses have changed, so the lifelines may have to move.
+    pub(crate) fn rebalance(&mut self, cx: &mut Context<'_>) {
+        if !cx.config.lifelines {
             return;
         }
         if !cx.has_high_churn() {
@@ -96,8 +116,8 @@ impl Lifelines {
                 if entry.path().is_none() {
                     cx.act(Action::FindPath(one.member));
                 }
-                let wait = PATH_WAIT_BACKOFF.saturating_mul(2_u32.saturating_pow(one.waits));
-                one.at = cx.now + wait.min(MAX_RECONNECT_BACKOFF);
+                let wait = MIN_PATH_BACKOFF.saturating_mul(2_u32.saturating_pow(one.waits));
+                one.at = cx.now + wait.min(MAX_PATH_BACKOFF);
                 one.waits += 1;
                 cx.timers.set_earlier(Timer::Lifelines, one.at);
                 continue;

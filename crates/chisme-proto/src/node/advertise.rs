@@ -54,6 +54,9 @@ impl Node {
         if !endpoints.are_usable() {
             return;
         }
+        if self.config.addresses.iter().any(|ip| !all.contains(ip)) {
+            self.run(|components, cx| components.lifelines.reopen(cx));
+        }
         self.config.addresses = all;
         let mut has_lost_one = false;
         for first in self.local.endpoints.iter() {

@@ -89,11 +89,12 @@ impl Node {
         self.publish_move(*id, events);
     }
 
-    /// Tells users of the new endpoints of a member, if there are such events.
+    /// Tells users and components of the new endpoints of a member, if there are such events.
     pub(super) fn publish_move(&mut self, id: Id, events: Vec<Event>) {
         if !events.is_empty() {
             self.publish(events);
             self.check_new_addresses(id);
+            self.run(|components, cx| components.lifelines.rebalance(cx));
         }
     }
 

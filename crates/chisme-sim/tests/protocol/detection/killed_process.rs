@@ -82,6 +82,27 @@ fn faults_of_tcp_cause_no_suspicion() {
     }
 }
 
+#[test]
+fn lifelines_return_soon_after_a_firewall_has_reset_them() {
+    for (seed, tcp) in few_seeds(2, 10).flat_map(|seed| [(seed, "reset"), (seed, "block")]) {
+        let mut cluster = formed(8, seed);
+        let fault =
+            |tcp| format!("link = {{ from = 'all', to = 'all', is = {{ tcp = '{tcp}' }} }}");
+        let firewall = [
+            cluster.begin_fault(fault("reset").as_str()),
+            cluster.begin_fault(fault(tcp).as_str()),
+        ];
+        cluster.run_for(secs(300));
+        firewall.into_iter().for_each(|fault| _ = cluster.end_fault(fault));
+        cluster.run_for(secs(15));
+        let since = cluster.now();
+        cluster.crash("n5");
+        cluster.expect_within(millis(50), "all know of the crash", |cluster| {
+            cluster.count("down n5", since) == 7
+        });
+    }
+}
+
 /// For the members that the firewall rejects, the process looks as if it had exited.
 #[test]
 fn member_that_a_firewall_lets_pass_reports_no_down() {
