@@ -94,6 +94,11 @@ impl Missed {
         cx.members.gone().all(|other| cx.now - other.since >= RESTART_WINDOW)
     }
 
+    /// Returns whether the readers have got `Missed` later than this.
+    pub(super) fn has_come_after(&self, time: Instant) -> bool {
+        self.last.is_some_and(|last| last > time)
+    }
+
     /// Gives the readers `Missed`: at once, or together with further doubts if they have just got one.
     pub(super) fn report(&mut self, doubt: Doubt, cx: &mut Context<'_>) {
         tracing::debug!(?doubt, "messages may be missing");

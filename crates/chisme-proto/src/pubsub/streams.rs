@@ -9,7 +9,7 @@ use crate::context::{Action, Context, Timer};
 use crate::membership::{Entry, RunTime};
 use crate::types::Id;
 use crate::wire::{Checkpoint, ContentId, Item, Malformed, Origin, message_from_bytes};
-use crate::{Instant, NodeName, Session, Usage};
+use crate::{Instant, MemberState, NodeName, Session, Usage};
 
 /// A message may take a longer way than the next one, so a node waits before it requests it.
 const REORDER_DELAY: Duration = Duration::from_millis(30);
@@ -55,6 +55,16 @@ struct Stream {
     last: u64,
     /// When that number became known.
     changed: Instant,
+    end: End,
+}
+
+/// Whether the readers can tell that a stream has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum End {
+    /// Further messages may follow. The readers got the last one at this time, if they got any.
+    Open(Option<Instant>),
+    /// The sender has left with its last number, or the readers have gone on to a later session.
+    Closed,
 }
 
 impl Stream {
@@ -161,8 +171,9 @@ impl PubSub {
                 Checkpoint { name: entry.name.clone(), session: member.session, number };
             self.handle_checkpoint(&checkpoint, member, cx);
         }
-        if !self.streams.all.contains_key(&entry.origin()) {
-            return;
+        let Some(stream) = self.streams.all.get_mut(&entry.origin()) else { return };
+        if entry.state() == MemberState::Left {
+            stream.end = End::Closed;
         }
         // A neighbour that is out of reach for longer calls members down, and so gets `Missed`.
         let detector = &cx.config.detector;
@@ -215,7 +226,8 @@ impl PubSub {
                 self.log.remove_all_of(oldest);
             }
         }
-        let stream = Stream { name: name.clone(), next: 1, last: 0, changed: cx.now };
+        let stream =
+            Stream { name: name.clone(), next: 1, last: 0, changed: cx.now, end: End::Open(None) };
         self.streams.all.insert(origin, stream);
     }
 
@@ -251,6 +263,9 @@ impl PubSub {
             }
             stream.next += 1;
             let name = stream.name.clone();
+            if let End::Open(delivered) = &mut stream.end {
+                *delivered = Some(cx.now);
+            }
             if self.is_overtaken(origin, cx) {
                 self.missed.report(Doubt::Gap, cx);
                 continue;
@@ -270,11 +285,21 @@ impl PubSub {
         sessions.any(|(other, stream)| other.session > origin.session && stream.has_begun())
     }
 
-    /// Gives up the gaps in earlier sessions of a sender, so that `Missed` comes before the messages of this one.
+    /// Ends the earlier sessions of a sender, so that `Missed` comes before the messages of this one.
     fn end_earlier_sessions(&mut self, origin: Origin, cx: &mut Context<'_>) {
         let oldest = Origin { session: Session::NONE, ..origin };
         while let Some((&earlier, _)) = self.streams.gaps.range(oldest..origin).next() {
             self.give_up(earlier, cx);
+        }
+        // The `Missed` of a crash does not mark the end of a stream if repaired messages have
+        // followed it. Without this, 17 of 1,200 seeds fail
+        // `missed_comes_before_each_gap_under_random_faults`.
+        if let Some((_, previous)) =
+            self.streams.all.range_mut(oldest..origin).rfind(|(_, stream)| stream.has_begun())
+            && let End::Open(Some(delivered)) = std::mem::replace(&mut previous.end, End::Closed)
+            && !self.missed.has_come_after(delivered)
+        {
+            self.missed.report(Doubt::MemberDown, cx);
         }
     }
 

@@ -1,6 +1,7 @@
 //! The data that members exchange: tags, services and messages.
 
 mod fixtures;
+mod gaps;
 mod missed;
 mod publishing;
 mod pubsub;

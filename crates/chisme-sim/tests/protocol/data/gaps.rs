@@ -1,0 +1,140 @@
+//! Under random restarts, partitions and packet loss, `Missed` comes before each gap in the
+//! messages of a sender, also across its restarts.
+
+use std::collections::BTreeMap;
+
+use chisme_proto::{Event, Instant, Received, RequestId, Session};
+use chisme_sim::{Simulation, few_seeds, millis};
+use rand::rngs::ChaCha8Rng;
+use rand::seq::IndexedRandom;
+use rand::{RngExt, SeedableRng};
+
+use super::fixtures::settled;
+
+const LABELS: [&str; 5] = ["n0", "n1", "n2", "n3", "n4"];
+
+/// A message. Its text is its position among all messages of the run.
+struct Sent {
+    sender: &'static str,
+    session: Session,
+    at: Instant,
+    request: RequestId,
+    is_confirmed: bool,
+}
+
+/// What one process has reported.
+struct Reader {
+    label: &'static str,
+    received: Vec<(Instant, Received)>,
+    /// When it first reported each other process as up.
+    met: BTreeMap<Session, Instant>,
+}
+
+struct Run {
+    cluster: Simulation,
+    rng: ChaCha8Rng,
+    sent: Vec<Sent>,
+    readers: Vec<Reader>,
+    leaving: Vec<&'static str>,
+}
+
+impl Run {
+    fn step(&mut self) {
+        let label = *LABELS.choose(&mut self.rng).expect("there are nodes");
+        let is_active = self.cluster.is_running(label) && !self.leaving.contains(&label);
+        match self.rng.random_range(0..100) {
+            0..70 if is_active => self.publish(label),
+            70..78 if is_active => {
+                self.cluster.leave(label);
+                self.leaving.push(label);
+            }
+            78..80 if is_active => self.cluster.kill(label),
+            80..82 => self.cluster.isolate(label),
+            82 => self.cluster.partition(&LABELS[..2]),
+            83..90 => self.cluster.heal(),
+            90..93 => {
+                let loss = [0.0, 0.0, 0.3, 0.7].choose(&mut self.rng).expect("there are rates");
+                self.cluster.loss(*loss);
+            }
+            _ if !self.cluster.is_running(label) => {
+                self.close(label);
+                self.leaving.retain(|other| *other != label);
+                self.cluster.start(label);
+            }
+            _ => {}
+        }
+        self.cluster.run_for(millis(self.rng.random_range(1..300)));
+    }
+
+    fn publish(&mut self, sender: &'static str) {
+        let at = self.cluster.now();
+        let request = self.cluster.publish(sender, "cache", &self.sent.len().to_string());
+        let session = self.cluster.session(sender);
+        self.sent.push(Sent { sender, session, at, request, is_confirmed: false });
+    }
+
+    /// Keeps what the last process of a node has reported.
+    fn close(&mut self, label: &'static str) {
+        let log = self.cluster.log(label);
+        for sent in self.sent.iter_mut().filter(|sent| sent.sender == label) {
+            sent.is_confirmed |= log.published.contains(&(sent.request, Ok(())));
+        }
+        let mut met = BTreeMap::new();
+        for (at, event) in &log.events {
+            if let Event::Up(member) = event {
+                met.entry(member.session).or_insert(*at);
+            }
+        }
+        self.readers.push(Reader { label, received: log.received.clone(), met });
+    }
+}
+
+/// Returns the messages that a reader has skipped without a `Missed` in their place.
+fn silent_gaps(reader: &Reader, sent: &[Sent]) -> Vec<String> {
+    let mut gaps = Vec::new();
+    let mut last_missed = Instant::default();
+    // For each sender, its last message and whether a `Missed` has come since.
+    let mut last: BTreeMap<&str, (usize, bool)> = BTreeMap::new();
+    for (at, received) in &reader.received {
+        let Received::Message(message) = received else {
+            last_missed = *at;
+            last.values_mut().for_each(|(_, is_warned)| *is_warned = true);
+            continue;
+        };
+        let number: usize = message.text().parse().expect("a position");
+        let sender = sent[number].sender;
+        let before = last.insert(sender, (number, false));
+        let first_skipped = before.map_or(0, |(previous, _)| previous + 1).min(number);
+        let is_warned = before.is_none_or(|(_, is_warned)| is_warned);
+        let skipped = sent[first_skipped..number].iter();
+        let Some(due) = skipped.rev().find(|one| one.sender == sender && one.is_confirmed) else {
+            continue;
+        };
+        if sender == reader.label || (is_warned && last_missed >= due.at) {
+            continue;
+        }
+        // The guarantee covers the processes that the reader's node has known.
+        if reader.met.get(&due.session).is_some_and(|met| met <= at) {
+            gaps.push(format!("{} got {number} without the message before it", reader.label));
+        }
+    }
+    gaps
+}
+
+#[test]
+fn missed_comes_before_each_gap_under_random_faults() {
+    for seed in few_seeds(10, 250) {
+        let mut run = Run {
+            cluster: settled(LABELS.len(), seed),
+            rng: ChaCha8Rng::seed_from_u64(seed),
+            sent: Vec::new(),
+            readers: Vec::new(),
+            leaving: Vec::new(),
+        };
+        (0..600).for_each(|_| run.step());
+        LABELS.into_iter().for_each(|label| run.close(label));
+        for reader in &run.readers {
+            assert_eq!(silent_gaps(reader, &run.sent), [""; 0], "seed {seed}");
+        }
+    }
+}
