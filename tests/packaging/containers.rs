@@ -98,9 +98,9 @@ impl Node {
         Program::start(&mut python)
     }
 
-    /// Returns how many instances of the example the agent knows.
-    fn services(&self) -> usize {
-        self.ask("instances hello").as_array().expect("a list").len()
+    /// Returns how many instances of the example the agent knows. None while it is still syncing.
+    fn services(&self) -> Option<usize> {
+        self.ask("instances hello").as_array().map(Vec::len)
     }
 
     /// Returns how many members the agent considers alive.
@@ -163,7 +163,7 @@ fn containers_form_cluster_and_survive_faults() {
     assert_eq!(Api::Tcp(port.lines().next().expect("a port").to_owned()).get("/ready").status, 200);
 
     let services = [0, 1].map(|n| nodes[n].start_service());
-    until("all know both services", || nodes.iter().all(|node| node.services() == 2));
+    until("all know both services", || nodes.iter().all(|node| node.services() == Some(2)));
     services.iter().for_each(|service| {
         service.expect("hello from 8000");
     });
@@ -173,7 +173,7 @@ fn containers_form_cluster_and_survive_faults() {
     let host = nodes[0].name();
     let forgotten =
         nodes[1..].iter().map(|node| node.expect("updated", &host, since)).max().expect("others");
-    until("all know one service", || nodes.iter().all(|node| node.services() == 1));
+    until("all know one service", || nodes.iter().all(|node| node.services() == Some(1)));
 
     let killed = nodes.pop().expect("five");
     let since = SystemTime::now();
