@@ -5,7 +5,7 @@ permissions:
 jobs:
   run:
     runs-on: ubuntu-latest
-    timeout-minutes: 30
+    timeout-minutes: 45
     env:
       # Clippy of a later compiler may know new warnings, and warnings are errors here.
       RUSTUP_TOOLCHAIN: "1.95.0"
