@@ -4,6 +4,7 @@ mod consul_api;
 mod consul_registration;
 mod dns_server;
 mod fixtures;
+mod health_checks;
 mod outages;
 mod prometheus;
 mod published_address;

@@ -1,12 +1,16 @@
-//! Services and their drains outlast a restart of the agent and a logout of its user.
+//! Services and their drains outlast a restart of the agent, a logout of its user, and disk faults.
 
 use std::fs;
+use std::process::Command;
 
 use rustix::process::Signal;
+use serde_json::{Value, json};
 
-use super::fixtures::{AgentFixture, web};
+use super::fixtures::{AgentFixture, put, web};
 use crate::harness::cli::start;
-use crate::harness::{Agent, chisme, secs, until, whenever_until};
+use crate::harness::http::Api;
+use crate::harness::wait::until_some;
+use crate::harness::{Agent, Run, Spec, chisme, secs, until, whenever_until};
 
 #[test]
 fn agent_restarts_with_all_its_services() {
@@ -94,4 +98,235 @@ fn agent_stays_in_reach_after_logout() {
     agent.expect_log(&["the control socket was deleted"]);
     // Longer than the lease of the service.
     whenever_until("the service is registered", secs(12), || place.has(&["web running"]));
+}
+
+const STATE_FILE: &str = "n1@chisme.test.services.saved";
+
+/// The agent writes here first, and then renames the file.
+const UNFINISHED_FILE: &str = "n1@chisme.test.services.new";
+
+fn with_ttl(name: &str, status: &str) -> Value {
+    json!({ "Name": name, "Port": 80, "Check": { "TTL": "1h", "Status": status } })
+}
+
+#[test]
+fn leaving_agent_refuses_writes_and_keeps_its_services() {
+    let place = AgentFixture::new();
+    let mut agent = place.start(&[]);
+    let api = Api::of(place.path());
+    put(&agent, "/v1/tags", &json!({ "zone": "a" }));
+    put(&agent, "/v1/agent/service/register", &with_ttl("web", "passing"));
+    // The agent does not finish its leave while a leader may still work.
+    let candidacy = || api.send("PUT", "/v1/leaders/job?owner=a", "", r#"{"max_candidates": 1}"#);
+    until("it leads", || candidacy().body.contains("leading"));
+    agent.signal(Signal::TERM);
+    let refusal = until_some("it leaves", || {
+        let answer = api.try_send("PUT", "/v1/agent/check/pass/service:web", "", "");
+        answer.map_or(Some(None), |answer| (answer.status != 200).then_some(Some(answer)))
+    });
+    // A slow test may miss the moment in which the agent still answers.
+    if let Some(refusal) = refusal {
+        assert!(refusal.status == 503 && refusal.body.contains("leaving"), "{refusal:?}");
+    }
+    for (method, path) in [("PUT", "/v1/tags"), ("DELETE", "/v1/services/web")] {
+        let answer = api.try_send(method, path, "", "{}");
+        assert!(answer.as_ref().is_none_or(|answer| answer.status == 503), "{answer:?}");
+    }
+    assert_eq!(agent.expect_end(), Some(0));
+
+    let agent = place.start(&[]);
+    assert_eq!(place.services(), ["web running"]);
+    assert_eq!(agent.run(&["tags", "list"]).expect_success(), "zone=a\n");
+}
+
+#[test]
+fn first_record_after_a_restart_has_the_saved_results() {
+    let place = AgentFixture::new();
+    let mut agent = place.start(&[]);
+    let other = Spec::named("n2").bind(&place.loopback.at(2)).seeds(&[&place.loopback.at(1)]);
+    let other = other.start_ready();
+    let api = Api::of(other.dir());
+    put(&agent, "/v1/agent/service/register", &with_ttl("web", "critical"));
+    for end in [Agent::crash, Agent::leave] {
+        end(&mut agent);
+        until("it is gone", || other.view().is_empty());
+        agent = Spec::named("n1")
+            .bind(&place.loopback.at(1))
+            .seeds(&[&place.loopback.at(2)])
+            .runtime_dir(place.path())
+            .start();
+        let status = until_some("it is back", || {
+            api.get("/v1/services").json()[0]["service"]["status"].as_str().map(str::to_owned)
+        });
+        assert_eq!(status, "failing");
+    }
+}
+
+#[test]
+fn change_that_cannot_be_saved_takes_effect_fails_and_is_saved_later() {
+    let place = AgentFixture::new();
+    let mut agent = place.start(&[]);
+    put(&agent, "/v1/agent/service/register", &with_ttl("web", "passing"));
+    put(&agent, "/v1/agent/service/register", &with_ttl("job", "passing"));
+    // A directory in this place fails each write, as a full disk does.
+    fs::create_dir(place.path().join(UNFINISHED_FILE)).expect("made");
+    for _repetition in 0..2 {
+        let drain = agent.run(&["services", "drain", "web"]);
+        assert!(drain.status == Some(1) && drain.stderr.contains("has taken effect"), "{drain}");
+    }
+    assert_eq!(place.services(), ["job running", "web draining"]);
+    put(&agent, "/v1/agent/check/pass/service:job?note=new", &Value::Null);
+    let is_reported = |agent: &Agent| agent.status()["problems"].to_string().contains(STATE_FILE);
+    assert!(is_reported(&agent));
+
+    fs::remove_dir(place.path().join(UNFINISHED_FILE)).expect("removed");
+    until("the agent has tried again", || !is_reported(&agent));
+    agent.crash();
+    let _agent = place.start(&[]);
+    assert_eq!(place.services(), ["job running", "web draining"]);
+}
+
+#[test]
+fn slow_disk_delays_only_the_request_that_waits_for_it() {
+    let place = AgentFixture::new();
+    let agent = place.start(&[]);
+    let api = Api::of(place.path());
+    put(&agent, "/v1/agent/service/register", &with_ttl("job", "passing"));
+    // Opening a pipe blocks for as long as it has no reader.
+    Run::of(Command::new("mkfifo").arg(place.path().join(UNFINISHED_FILE))).expect_success();
+    let waited = api.send("PUT", "/v1/services/web", "", r#"{"port": 81}"#);
+    assert!(waited.status == 507 && waited.body.contains("has taken effect"), "{waited:?}");
+
+    assert_eq!(api.get("/v1/health").status, 200);
+    assert_eq!(place.services(), ["job running", "web running"]);
+    put(&agent, "/v1/agent/check/pass/service:job", &Value::Null);
+}
+
+#[test]
+fn damaged_entry_costs_only_itself_and_is_reported() {
+    let place = AgentFixture::new();
+    let mut agent = place.start(&[]);
+    put(&agent, "/v1/agent/service/register", &with_ttl("job", "passing"));
+    put(&agent, "/v1/services/web", &json!({ "port": 54_321 }));
+    agent.leave();
+    let path = place.path().join(STATE_FILE);
+    let damaged = fs::read_to_string(&path).expect("saved").replace(":54321", ":54322");
+    fs::write(&path, damaged).expect("written");
+
+    let agent = place.start(&[]);
+    assert_eq!(place.services(), ["job running"]);
+    agent.expect_log(&["is damaged: cannot restore the service web"]);
+    assert!(agent.run(&["status"]).stdout.contains("cannot restore the service web"));
+}
+
+#[test]
+fn deleted_state_file_is_written_again_with_its_checks() {
+    let place = AgentFixture::new();
+    let mut agent = place.start(&[]);
+    put(&agent, "/v1/agent/service/register", &with_ttl("web", "critical"));
+    let path = place.path().join(STATE_FILE);
+    fs::remove_file(&path).expect("saved");
+    until("it is back", || path.exists());
+    fs::remove_dir_all(place.path()).expect("it is there");
+    until("it is back with its directory", || path.exists());
+    agent.crash();
+    let _agent = place.start(&[]);
+    assert_eq!(place.services(), ["web failing"]);
+}
+
+#[test]
+fn reload_ends_neither_maintenance_nor_a_failure() {
+    let place = AgentFixture::new();
+    let config = place.path().join("agent.toml");
+    let service = |name: &str| format!("[[service]]\nname = '{name}'\nport = 80\n");
+    fs::write(&config, service("web") + "status = 'paused'\n").expect("written");
+    let agent = place.start(&["--config", config.to_str().expect("text")]);
+    put(
+        &agent,
+        "/v1/agent/check/register",
+        &json!({ "Name": "c", "ServiceID": "web", "TTL": "1h" }),
+    );
+    put(&agent, "/v1/agent/maintenance?enable=true", &Value::Null);
+    fs::write(&config, service("web") + &service("new")).expect("written");
+    agent.signal(Signal::HUP);
+    agent.expect_log(&["reloaded the tags and services"]);
+    assert_eq!(place.services(), ["new paused", "web paused"]);
+    put(&agent, "/v1/agent/maintenance?enable=false", &Value::Null);
+    assert_eq!(place.services(), ["new running", "web failing"]);
+}
+
+/// This test counts the writes with inotify.
+#[cfg(target_os = "linux")]
+mod linux {
+    use std::mem::MaybeUninit;
+    use std::net::TcpListener;
+    use std::os::fd::OwnedFd;
+    use std::time::Instant;
+
+    use rustix::fs::inotify::{self, CreateFlags, WatchFlags};
+    use serde_json::{Value, json};
+
+    use super::{STATE_FILE, with_ttl};
+    use crate::discovery::fixtures::{AgentFixture, put};
+    use crate::harness::http::Api;
+    use crate::harness::{needs, turn, until};
+
+    /// Returns how often the state file was replaced since the last call.
+    fn count_writes(watch: &OwnedFd) -> u64 {
+        let mut buffer = [MaybeUninit::uninit(); 4_096];
+        let mut events = inotify::Reader::new(watch, &mut buffer);
+        let mut writes = 0;
+        while let Ok(event) = events.next() {
+            let name = event.file_name().and_then(|name| name.to_str().ok());
+            writes += u64::from(name == Some(STATE_FILE));
+        }
+        writes
+    }
+
+    #[test]
+    fn heartbeats_write_nothing_and_a_thousand_results_write_at_most_ten_times() {
+        turn::take();
+        if !needs::open_files(4_096) {
+            return;
+        }
+        let place = AgentFixture::new();
+        let mut agent = place.start(&[]);
+        let api = Api::of(place.path());
+        let watch = inotify::init(CreateFlags::NONBLOCK).expect("an instance");
+        inotify::add_watch(&watch, place.path(), WatchFlags::MOVE).expect("a watch");
+        let lease = json!({ "port": 80, "ttl": "1h" });
+        put(&agent, "/v1/services/leased", &lease);
+        put(&agent, "/v1/agent/service/register", &with_ttl("job", "passing"));
+        assert_eq!(count_writes(&watch), 2);
+        for number in 0..20 {
+            put(&agent, "/v1/services/leased", &lease);
+            put(&agent, &format!("/v1/agent/check/pass/service:job?note={number}"), &Value::Null);
+        }
+        assert_eq!(count_writes(&watch), 0);
+
+        let server = place.loopback.service(1);
+        let check = json!({ "TCP": server, "Interval": "2s", "Timeout": "1m" });
+        for number in 0..50 {
+            let body = json!({ "Name": format!("s{number}"), "Checks": vec![&check; 20] });
+            put(&agent, "/v1/agent/service/register", &body);
+        }
+        let count = |state: &str| {
+            let checks = api.get("/v1/agent/checks").body;
+            checks.matches(state).count()
+        };
+        until("all checks have failed", || count("refused") == 1_000);
+        put(&agent, "/v1/tags", &json!({ "everything": "is saved" }));
+        count_writes(&watch);
+
+        let started = Instant::now();
+        let listener = TcpListener::bind(server).expect("the address is ours");
+        std::thread::spawn(move || listener.incoming().for_each(drop));
+        until("all checks pass", || count("passing") == 1_001);
+        // A slow machine spreads the results out, and then writes every 2 s.
+        let limit = 10.max(7 + started.elapsed().as_secs() / 2);
+        agent.leave();
+        let writes = count_writes(&watch);
+        assert!((1..=limit).contains(&writes), "{writes} writes");
+        println!("{writes} writes");
+    }
 }

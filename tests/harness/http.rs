@@ -43,23 +43,35 @@ impl Api {
     /// Sends a request, and returns the answer. The protocol is HTTP/1.0, so the answer is in one piece.
     #[track_caller]
     pub(crate) fn send(&self, method: &str, path: &str, headers: &str, body: &str) -> Answer {
+        self.try_send(method, path, headers, body).expect("an answer")
+    }
+
+    /// Like [`send`](Self::send), but returns None if the agent has stopped.
+    #[track_caller]
+    pub(crate) fn try_send(
+        &self,
+        method: &str,
+        path: &str,
+        headers: &str,
+        body: &str,
+    ) -> Option<Answer> {
         let len = body.len();
         let request = format!(
             "{method} {path} HTTP/1.0\r\nHost: localhost\r\n{headers}Content-Length: {len}\r\n\r\n{body}"
         );
         let mut answer = String::new();
         let read = match self {
-            Self::Tcp(addr) => {
-                exchange(TcpStream::connect(addr).expect("it listens"), &request, &mut answer)
-            }
-            Self::Unix(path) => {
-                exchange(UnixStream::connect(path).expect("it listens"), &request, &mut answer)
-            }
+            Self::Tcp(addr) => exchange(TcpStream::connect(addr).ok()?, &request, &mut answer),
+            Self::Unix(path) => exchange(UnixStream::connect(path).ok()?, &request, &mut answer),
         };
-        read.expect("an answer");
-        let (head, body) = answer.split_once("\r\n\r\n").expect("a head");
+        read.ok()?;
+        let (head, body) = answer.split_once("\r\n\r\n")?;
         let status = head.split(' ').nth(1).and_then(|status| status.parse().ok());
-        Answer { status: status.expect("a status"), head: head.to_owned(), body: body.to_owned() }
+        Some(Answer {
+            status: status.expect("a status"),
+            head: head.to_owned(),
+            body: body.to_owned(),
+        })
     }
 
     #[track_caller]

@@ -1,25 +1,29 @@
 //! An in-process agent and DNS server, for the fuzz targets `api` and `dns`.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use chisme::seed::ResolverSettings;
+use chisme::seed::{Resolver, ResolverSettings};
 use chisme::{Cluster, Cookie};
+use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::runtime::Runtime;
 use tokio::time::timeout;
 
 use crate::agent::candidacies::Candidacies;
 use crate::agent::catalog::{Catalog, Retention};
+use crate::agent::checks::tcp::Dialer;
+use crate::agent::desired::record::Detail;
+use crate::agent::desired::saved::Loaded;
+use crate::agent::desired::state::DesiredState;
 use crate::agent::event_log::EventLog;
 use crate::agent::message_log::MessageLog;
 use crate::agent::metrics::Metrics;
-use crate::agent::registry::Registry;
+use crate::agent::registry::handle::Registry;
 use crate::agent::state::AgentState;
-use crate::agent::store::Store;
 pub use crate::dns::fuzzing::NameServer;
 use crate::http::access::Access;
-use crate::http::consul::checks::ConsulChecks;
 use crate::http::router::{self, router};
 use crate::http::server::{MAX_CONNECTIONS, serve_connection};
 use crate::listener::clients::Clients;
@@ -33,7 +37,7 @@ const BODY_TIMEOUT: Duration = Duration::from_millis(2);
 
 /// Returns all paths of the router, with parameters in braces.
 pub fn paths() -> Vec<String> {
-    router::paths()
+    [router::paths(), router::consul_paths()].concat()
 }
 
 /// Where a request arrives.
@@ -52,6 +56,8 @@ pub struct Agent {
     state: Arc<AgentState>,
     control: axum::Router,
     http: axum::Router,
+    /// Has the state file.
+    dir: TempDir,
 }
 
 impl Agent {
@@ -63,9 +69,33 @@ impl Agent {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.expect("a runtime");
         let clients = Clients::new("fuzz", MAX_CONNECTIONS).expect("a thread");
-        let state = runtime.block_on(start_node());
-        let (control, http) = runtime.block_on(routers(&state));
-        Self { runtime, clients, state, control, http }
+        let dir = TempDir::new().expect("a directory");
+        let state = runtime.block_on(start_node(dir.path()));
+        let (control, http) = routers(&state);
+        Self { runtime, clients, state, control, http, dir }
+    }
+
+    /// Saves and loads the tags, services and checks as a restart does, and lets their timers run
+    /// out. Returns the number of services.
+    ///
+    /// # Panics
+    /// If the restart loses or changes anything.
+    pub fn restart_state(&self) -> usize {
+        let before = self.state.registry.state();
+        let Some(file) = before.to_file() else { return 0 };
+        let Loaded { mut state, lost } = DesiredState::from_file(&file);
+        assert!(lost.is_empty(), "cannot restore {lost:?} from {}", file.escape_ascii());
+        let record = state.record(Detail::Full);
+        record.check().expect("the node accepts the record");
+        let published = before.record(Detail::Full);
+        assert_eq!(record.tags, published.tags);
+        assert!(record.services.keys().eq(published.services.keys()));
+        assert_eq!(state.checks().len(), before.checks().len());
+        assert_eq!(state.probes().len(), before.probes().len());
+        while let Some(deadline) = state.next_deadline() {
+            state.expire(deadline);
+        }
+        record.services.len()
     }
 
     /// Sends the bytes of a request, and returns the status of the response. None if there is none within `limit`.
@@ -74,8 +104,9 @@ impl Agent {
     pub fn request(&mut self, socket: Socket, bytes: &[u8], limit: Duration) -> Option<u16> {
         if self.state.cluster.readiness().is_err_and(|why| why == chisme::NotReady::Stopped) {
             // An earlier request has made the node leave.
-            self.state = self.runtime.block_on(start_node());
-            (self.control, self.http) = self.runtime.block_on(routers(&self.state));
+            self.runtime.block_on(self.state.registry.close());
+            self.state = self.runtime.block_on(start_node(self.dir.path()));
+            (self.control, self.http) = routers(&self.state);
         }
         let router = match socket {
             Socket::Control => self.control.clone(),
@@ -92,22 +123,27 @@ impl Agent {
     }
 }
 
-async fn start_node() -> Arc<AgentState> {
+/// Starts without services, because a full record would keep the fuzzer from registering any.
+async fn start_node(dir: &Path) -> Arc<AgentState> {
     let loopback = "127.0.0.1:0".parse().expect("an address");
     let nameserver = "127.0.0.1:9".parse().expect("an address");
+    let resolver = ResolverSettings::with_nameservers(vec![nameserver]);
     let cluster = Cluster::builder("n1@fuzz")
         .cookie(Cookie::random())
         .bind(loopback)
         .allow("127.0.0.0/8".parse().expect("a network"))
-        .resolver(ResolverSettings::with_nameservers(vec![nameserver]))
+        .resolver(resolver.clone())
         .start()
         .await
         .expect("valid settings");
+    let dialer = Dialer::new(Resolver::new(resolver));
+    let path = dir.join("state");
+    let registry = Registry::start(cluster.clone(), DesiredState::default(), path, dialer);
     Arc::new(AgentState {
         dns_ttl: Duration::ZERO,
         catalog: Catalog::follow(&cluster, Retention::default()),
         metrics: Metrics::default(),
-        services: Registry::new(cluster.clone(), Store::default()),
+        registry: registry.expect("a thread"),
         candidacies: Candidacies::new(cluster.clone()),
         event_log: EventLog::new(&cluster),
         messages: MessageLog::follow(&cluster),
@@ -120,11 +156,9 @@ async fn start_node() -> Arc<AgentState> {
     })
 }
 
-async fn routers(state: &Arc<AgentState>) -> (axum::Router, axum::Router) {
+fn routers(state: &Arc<AgentState>) -> (axum::Router, axum::Router) {
     let network = Access::Network { may_write: true, is_local: true };
-    let checks = ConsulChecks::new(state.cluster.clone(), Arc::clone(&state.services));
-    let owner = router(Arc::clone(state), Arc::clone(&checks), Access::Owner);
-    (owner, router(Arc::clone(state), checks, network))
+    (router(Arc::clone(state), Access::Owner), router(Arc::clone(state), network))
 }
 
 async fn exchange(mut stream: DuplexStream, request: &[u8], limit: Duration) -> Option<u16> {

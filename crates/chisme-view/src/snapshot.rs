@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chisme_proto::{MemberState, NodeName, ServiceStatus};
+use chisme_proto::{MemberState, NodeName};
 
 use crate::{Instance, Member, select};
 
@@ -125,7 +125,7 @@ impl Snapshot {
         let mut instances = Vec::new();
         for member in std::iter::once(self.local()).chain(self.others()) {
             for offered in member.record.services.values() {
-                if offered.name == service && offered.status == ServiceStatus::Running {
+                if offered.name == service && offered.status.accepts_requests() {
                     instances.push(Instance { member: member.clone(), service: offered.clone() });
                 }
             }

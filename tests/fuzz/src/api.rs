@@ -1,7 +1,9 @@
 //! Turns the bytes of a fuzzer into requests to the HTTP API.
 //!
 //! The paths come from the router, and their methods, parameters and bodies from `openapi.json`. So a new route is fuzzed
-//! without a change here.
+//! without a change here. `consul.json` describes the routes of the Consul API that `openapi.json` leaves out.
+//!
+//! After each input, the agent's tags, services and checks must survive a restart.
 
 use std::fmt::Write;
 use std::time::Duration;
@@ -17,8 +19,10 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_millis(5);
 /// Raw requests with these words are dropped: a check could reach other hosts, and JSON can hide the word behind a `\u`.
 const FORBIDDEN: [&[u8]; 2] = [b"check", b"\\u"];
 
-/// The target of all generated checks.
-const CHECK_TARGET: &str = "tcp://127.0.0.1:9";
+/// The targets of generated checks, which stay on this host.
+const CHECK_TARGETS: [&str; 2] = ["tcp://127.0.0.1:9", "http://127.0.0.1:9/"];
+
+const CONSUL: &str = include_str!("consul.json");
 
 /// Values for integer fields, at the edges of their types.
 const INTEGERS: [u64; 5] = [0, 1, u16::MAX as u64, u32::MAX as u64, u64::MAX];
@@ -56,16 +60,24 @@ impl Api {
     /// # Panics
     /// If the router has a path that is not described.
     pub fn start() -> Self {
-        let description: Value = serde_json::from_str(OPENAPI).expect("JSON");
+        let mut description: Value = serde_json::from_str(OPENAPI).expect("JSON");
+        let consul: Value = serde_json::from_str(CONSUL).expect("JSON");
+        description["consul"] = consul["consul"].clone();
         let mut operations = Vec::new();
         for path in paths() {
-            let item = &description["paths"][&path];
+            let item = description["paths"].get(&path).unwrap_or(&consul["paths"][&path]);
             for (method, operation) in item.as_object().expect("each path is described") {
                 if method == "parameters" {
                     continue;
                 }
                 let mut parameters = item["parameters"].as_array().cloned().unwrap_or_default();
                 parameters.extend(operation["parameters"].as_array().cloned().unwrap_or_default());
+                // `consul.json` does not list the parameter in a path.
+                if let Some((_, name)) = path.split_once('{')
+                    && !parameters.iter().any(|parameter| parameter["in"] == "path")
+                {
+                    parameters.push(json!({ "name": name.trim_end_matches('}'), "in": "path" }));
+                }
                 let body =
                     operation["requestBody"]["content"]["application/json"]["schema"].clone();
                 let method = method.to_uppercase();
@@ -75,9 +87,14 @@ impl Api {
         Self { agent: Agent::start(), description, operations }
     }
 
-    /// Sends one request. Input that starts with a capital letter is sent as it is, and other input chooses an operation and
-    /// its values.
+    /// Sends one request, and restarts the agent's state.
     pub fn fuzz(&mut self, input: &[u8]) {
+        self.send(input);
+        self.agent.restart_state();
+    }
+
+    /// Input that starts with a capital letter is sent as it is, and other input chooses an operation and its values.
+    fn send(&mut self, input: &[u8]) {
         if input.first().is_some_and(u8::is_ascii_uppercase) {
             if !FORBIDDEN.iter().any(|word| contains(input, word)) {
                 self.agent.request(Socket::Http, input, RESPONSE_TIMEOUT);
@@ -153,7 +170,7 @@ impl Api {
         let mut object = Map::new();
         for (name, property) in schema["properties"].as_object().into_iter().flatten() {
             if name == "target" {
-                object.insert(name.clone(), json!(CHECK_TARGET));
+                object.insert(name.clone(), json!(input.choose(&CHECK_TARGETS)?));
             } else if required.contains(&json!(name)) || input.arbitrary()? {
                 object.insert(name.clone(), self.value(property, input)?);
             }
@@ -215,9 +232,18 @@ mod tests {
         assert!(api.operations.len() > paths().len());
         // Registering comes before changing and deleting.
         api.operations.sort_by_key(|operation| {
-            (operation.path == "/v1/leave", operation.method == "DELETE", operation.method != "PUT")
+            let Operation { method, path, .. } = operation;
+            let removes = method == "DELETE" || path.contains("deregister");
+            (path.ends_with("/leave"), removes, method != "PUT", !path.ends_with("register"))
         });
+        let mut most_services = 0;
         for operation in &api.operations {
+            if operation.method == "DELETE" {
+                // Consul's route may have removed it.
+                let register =
+                    b"PUT /v1/services/web HTTP/1.1\r\nContent-Length: 10\r\n\r\n{\"port\":1}";
+                api.agent.request(Socket::Control, register, Duration::from_secs(60));
+            }
             // All ones choose each optional parameter and field.
             for input in [&[1; 64][..], &[]] {
                 let request = api.request(operation, &mut Unstructured::new(input));
@@ -228,7 +254,9 @@ mod tests {
                 assert!(![403, 405, 500].contains(&status), "{status} for {request}");
                 // Only the simplest request is sure to name a service that is registered.
                 assert!(status != 404 || !input.is_empty(), "{status} for {request}");
+                most_services = most_services.max(api.agent.restart_state());
             }
         }
+        assert!(most_services > 0, "no service was restarted");
     }
 }

@@ -19,7 +19,7 @@ use chisme::{
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::registry::FAILURE_KEY;
+use super::desired::record::FAILURE_KEY;
 
 /// After its join, a node is synced as soon as a probe shows the same digest. In a cluster that keeps changing, none may.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(5);

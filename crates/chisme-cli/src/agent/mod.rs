@@ -3,8 +3,9 @@
 //! | subject | modules |
 //! |---|---|
 //! | shared state, and the status report | `state` |
-//! | services with a lease or a health check | `registry`, `supervised_service`, `holds`, `checks`, `timeout` |
-//! | tags and services across a restart or SIGHUP | `store`, `reload`, `record_diff` |
+//! | the tags, services and health checks of this node, as a value | `desired` |
+//! | the owner of that value, its state file, and its probes | `registry`, `checks`, `timeout` |
+//! | SIGHUP, and cookie files that change | `reload` |
 //! | the services of the cluster, for DNS and the API | `catalog` |
 //! | leader election for client programs | `candidacies` |
 //! | key rotation through cookie files | `cookie_change` |
@@ -15,16 +16,13 @@ pub(crate) mod candidacies;
 pub(crate) mod catalog;
 pub(crate) mod checks;
 pub(crate) mod cookie_change;
+pub(crate) mod desired;
 pub(crate) mod event_log;
-pub(crate) mod holds;
 mod member_diff;
 pub(crate) mod message_log;
 pub(crate) mod metrics;
 pub(crate) mod notices;
-mod record_diff;
 pub(crate) mod registry;
 pub(crate) mod reload;
 pub(crate) mod state;
-pub(crate) mod store;
-mod supervised_service;
 pub(crate) mod timeout;

@@ -78,9 +78,24 @@ pub(crate) struct NoticeText {
 }
 
 impl Notices {
+    /// Returns the first notices: what the agent could not restore at its start.
+    pub(crate) fn not_restored(texts: Vec<String>, at: SystemTime) -> Self {
+        let mut notices = Self::default();
+        for text in texts {
+            let kind = EventKind::Other("not_restored".to_owned());
+            notices.add_text(NoticeText { kind, text, count: 1, is_mismatch: false }, at);
+        }
+        notices
+    }
+
     /// Adds a notice for `event`, if it concerns the operator.
     pub(crate) fn add(&mut self, event: &Event, at: SystemTime) {
-        let Some(described) = describe(event) else { return };
+        if let Some(described) = describe(event) {
+            self.add_text(described, at);
+        }
+    }
+
+    fn add_text(&mut self, described: NoticeText, at: SystemTime) {
         let mut count = described.count;
         let mut of_kind = 0;
         let mut oldest = None;

@@ -7,11 +7,10 @@ use std::time::Duration;
 
 use anyhow::bail;
 use chisme::{Cluster, Encryption};
-use chisme_proto::RecordEdit;
 use tokio::sync::watch;
 
 use super::cookie_change::{FileVersions, accept_and_wait};
-use super::record_diff::{added_or_changed, edits, missing};
+use super::registry::restore::configuration;
 use super::state::{AgentState, Origins};
 use crate::config::cookie::in_use::Cookies;
 use crate::config::cookie::save::CookieFile;
@@ -131,7 +130,13 @@ impl Reloader {
 
         let cluster = &state.cluster;
         // The record comes first, because the node rejects tags and services that are too large.
-        let has_new_record = self.apply_record(&settings, state).await?;
+        // A restart would apply the file again, so the reload need not wait for the disk.
+        state.registry.submit(configuration(&settings)?).await?;
+        let has_new_record = settings.services != self.settings.services
+            || settings.sources.file.tags != self.settings.sources.file.tags;
+        if has_new_record {
+            tracing::info!("SIGHUP: reloaded the tags and services from the configuration file");
+        }
         let has_new_cookies = self.apply_cookies(&cookies, cluster, "SIGHUP").await?;
         let has_new_encryption = settings.args.encrypt != self.settings.args.encrypt;
         if has_new_encryption {
@@ -158,35 +163,9 @@ impl Reloader {
         }
         cluster.refresh_seeds().await?;
 
-        state.services.set_file(&settings).await;
         self.settings = settings;
         self.keep_cookies(cookies, state).await;
         Ok(())
-    }
-
-    /// Applies the tags and services of the configuration file. Returns whether any have changed.
-    async fn apply_record(&self, settings: &Settings, state: &AgentState) -> anyhow::Result<bool> {
-        let cluster = &state.cluster;
-        let mut edits = edits(&self.settings.record, &settings.record, &cluster.record());
-        // A service that has got a check stays registered.
-        edits.retain(|edit| match edit {
-            RecordEdit::Deregister(name) => !settings.checked.contains_key(name),
-            _ => true,
-        });
-        let mut has_changed = !edits.is_empty();
-        if has_changed {
-            cluster.edit_record(RecordEdit::All(edits)).await?;
-        }
-        let services = added_or_changed(&self.settings.record.services, &settings.record.services);
-        for (name, _) in services {
-            // The lease of a program must not end a service of the file.
-            state.services.release(&name).await;
-        }
-        has_changed |= self.apply_checked_services(settings, state).await;
-        if has_changed {
-            tracing::info!("SIGHUP: reloaded the tags and services from the configuration file");
-        }
-        Ok(has_changed)
     }
 
     /// Applies the cookies. Returns whether they differ from those that the agent has read last. `cause` is for the log.
@@ -221,28 +200,6 @@ impl Reloader {
         let read = cluster.keys().id_of(self.cookies.primary.cookie.clone()).await;
         let Ok(status) = cluster.status().await else { return false };
         status.keys.iter().any(|key| key.seals && key.id != read)
-    }
-
-    /// Registers the services of the file that have a health check, and ends those that are gone. Returns whether any
-    /// has changed.
-    async fn apply_checked_services(&self, settings: &Settings, state: &AgentState) -> bool {
-        let mut has_changed = false;
-        for name in missing(&self.settings.checked, &settings.checked) {
-            has_changed = true;
-            if settings.record.services.contains_key(&name) {
-                state.services.release(&name).await;
-            } else {
-                // It may have been deregistered at run time.
-                let _ = state.services.deregister(&name, None).await;
-            }
-        }
-        for (name, offer) in added_or_changed(&self.settings.checked, &settings.checked) {
-            has_changed = true;
-            if let Err(problem) = state.services.register_from_file(&name, offer).await {
-                tracing::error!("SIGHUP: cannot register the configured service {name}: {problem}");
-            }
-        }
-        has_changed
     }
 }
 

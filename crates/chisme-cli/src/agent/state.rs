@@ -14,7 +14,7 @@ use super::event_log::EventLog;
 use super::message_log::MessageLog;
 use super::metrics::Metrics;
 use super::notices::{self, Notices};
-use super::registry::Registry;
+use super::registry::handle::Registry;
 use crate::api::status::{KeyRow, SeedRow, StatusReport};
 use crate::config::cookie::in_use::Cookies;
 use crate::config::cookie::save::CookieFile;
@@ -34,8 +34,8 @@ pub(crate) struct AgentState {
     pub(crate) catalog: Arc<Catalog>,
     /// The metrics of the process.
     pub(crate) metrics: Metrics,
-    /// The services that other programs register.
-    pub(crate) services: Arc<Registry>,
+    /// The tags, services and health checks of its node.
+    pub(crate) registry: Registry,
     /// The jobs that other programs are candidates for.
     pub(crate) candidacies: Arc<Candidacies>,
     /// The latest events.
@@ -107,6 +107,12 @@ impl Origins {
 }
 
 impl AgentState {
+    /// Leaves the cluster gracefully. From now on, changes to tags and services are refused.
+    pub(crate) async fn leave(&self) {
+        self.registry.leave().await;
+        self.candidacies.close_and_leave().await;
+    }
+
     /// Returns the status of the agent.
     ///
     /// # Errors
@@ -162,6 +168,7 @@ impl AgentState {
             counters,
         };
         report.problems = notices::problems(&report);
+        report.problems.extend(self.registry.problems());
         let notices = self.notices.lock();
         report.problems.extend(notices.mismatches(SystemTime::now()));
         report.notices = notices.list();

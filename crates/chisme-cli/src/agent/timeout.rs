@@ -1,6 +1,7 @@
-//! A timeout for health checks and leases that only counts time during which the agent runs.
+//! A timeout that only counts time during which the agent runs.
 //!
-//! A frozen or overloaded agent cannot read a check response or a lease renewal, and that must not count against the service.
+//! A frozen or overloaded agent cannot read the response to a health check, and that must not count
+//! against the service.
 
 use std::time::Duration;
 

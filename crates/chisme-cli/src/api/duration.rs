@@ -2,9 +2,18 @@
 
 use std::time::Duration;
 
-use chisme::json::parse_duration;
+use chisme::json::{DurationError, parse_duration};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serializer};
+
+/// Longer durations are shortened to a century. The text of a much longer duration could not be
+/// parsed again, and the agent saves durations as text.
+pub(crate) const MAX: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
+
+/// Parses a duration of at most [`MAX`].
+pub(crate) fn parse(text: &str) -> Result<Duration, DurationError> {
+    Ok(parse_duration(text)?.min(MAX))
+}
 
 pub(crate) fn serialize<S: Serializer>(value: &Duration, to: S) -> Result<S::Ok, S::Error> {
     to.collect_str(&humantime::format_duration(*value))
@@ -12,7 +21,7 @@ pub(crate) fn serialize<S: Serializer>(value: &Duration, to: S) -> Result<S::Ok,
 
 pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Duration, D::Error> {
     let text = String::deserialize(from)?;
-    parse_duration(&text).map_err(|error| {
+    parse(&text).map_err(|error| {
         D::Error::custom(format!("expected a duration, such as 10s or 5m ({error})"))
     })
 }

@@ -8,17 +8,19 @@ use std::time::Duration;
 use hyper::Uri;
 use serde::{Deserialize, Serialize};
 
-/// The maximum length of a check in bytes. The agent saves all checks whenever a service changes.
+use super::http_request::{Body, Headers, HttpMethod};
+
+/// The maximum length of the target of a check in bytes. The agent saves all checks in one file.
 const MAX_CHECK_BYTES: usize = 2048;
 
 /// The maximum length of the name of a gRPC service. A longer one would need two bytes for its length.
 const MAX_GRPC_SERVICE_BYTES: usize = 127;
 
-/// What a health check tests.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// What a health check tests. `Debug` hides the password of a URL.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub(crate) enum Check {
-    /// A GET request returns a status from 200 to 399.
+    /// An HTTP request succeeds.
     Http(Uri),
     /// A TCP connection to the service's published address and port succeeds.
     Port,
@@ -57,6 +59,22 @@ pub(crate) struct CheckPlan {
     )]
     #[cfg_attr(test, schema(value_type = Option<String>, nullable = false))]
     pub(crate) timeout: Option<Duration>,
+    /// The method of an HTTP check. Default: GET.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schema(value_type = Option<String>, nullable = false))]
+    pub(crate) method: Option<HttpMethod>,
+    /// The request headers of an HTTP check, at most 4 KiB. A value may also be a list of strings.
+    /// The agent does not log or list the values.
+    #[serde(default, skip_serializing_if = "Headers::is_empty")]
+    #[cfg_attr(test, schema(value_type = std::collections::BTreeMap<String, String>))]
+    pub(crate) headers: Headers,
+    /// The request body of an HTTP check, at most 4 KiB.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schema(value_type = Option<String>, nullable = false))]
+    pub(crate) body: Option<Body>,
+    /// Whether an HTTP check fails on a redirect, instead of following it.
+    #[serde(default)]
+    pub(crate) disable_redirects: bool,
     /// Whether an HTTPS check skips certificate verification.
     #[serde(default)]
     pub(crate) tls_skip_verify: bool,
@@ -84,10 +102,25 @@ impl From<Check> for CheckPlan {
             target,
             interval: two_seconds(),
             timeout: None,
+            method: None,
+            headers: Headers::default(),
+            body: None,
+            disable_redirects: false,
             tls_skip_verify: false,
             rise: one_check(),
             fall: one_check(),
         }
+    }
+}
+
+impl CheckPlan {
+    /// Checks that the settings fit the target.
+    pub(crate) fn validate(&self) -> Result<(), ParseCheckError> {
+        let has_request = self.method.is_some() || !self.headers.is_empty() || self.body.is_some();
+        if has_request && !matches!(self.target, Check::Http(_)) {
+            return Err(ParseCheckError::NotHttp);
+        }
+        Ok(())
     }
 }
 
@@ -104,19 +137,30 @@ pub(crate) enum ParseCheckError {
     TooLong(usize),
     #[error("this build does not support gRPC checks: rebuild with `--features grpc`")]
     WithoutGrpc,
+    #[error("a method, headers and a body need an http:// or https:// check")]
+    NotHttp,
 }
 
 impl FromStr for Check {
     type Err = ParseCheckError;
 
     fn from_str(text: &str) -> Result<Self, ParseCheckError> {
-        if text.len() > MAX_CHECK_BYTES {
-            return Err(ParseCheckError::TooLong(text.len()));
+        let check = Self::parse(text)?;
+        // The agent must be able to parse the text that it saves, which may have gained a slash.
+        let length = check.to_string().len();
+        if length > MAX_CHECK_BYTES {
+            return Err(ParseCheckError::TooLong(length));
         }
+        Ok(check)
+    }
+}
+
+impl Check {
+    fn parse(text: &str) -> Result<Self, ParseCheckError> {
         if text == "port" {
             return Ok(Self::Port);
         }
-        let unknown = ParseCheckError::Unknown(text.to_owned());
+        let unknown = ParseCheckError::Unknown(without_password(text));
         let Some((kind, rest)) = text.split_once(':') else { return Err(unknown) };
         if kind == "exec" && !rest.trim().is_empty() {
             return Ok(Self::Command(rest.to_owned()));
@@ -144,6 +188,15 @@ impl FromStr for Check {
     }
 }
 
+/// Returns a URL without the user name and password, even if it is invalid.
+fn without_password(url: &str) -> String {
+    let Some((start, host_and_path)) = url.rsplit_once('@') else { return url.to_owned() };
+    match start.split_once("//") {
+        Some((scheme, _)) => format!("{scheme}//(secret)@{host_and_path}"),
+        None => format!("(secret)@{host_and_path}"),
+    }
+}
+
 /// Returns whether a text looks like `HOST:PORT`.
 fn has_port(server: &str) -> bool {
     match server.rsplit_once(':') {
@@ -162,6 +215,12 @@ impl fmt::Display for Check {
             Self::Grpc { server, service } => write!(f, "grpc://{server}/{service}"),
             Self::Command(command) => write!(f, "exec:{command}"),
         }
+    }
+}
+
+impl fmt::Debug for Check {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&without_password(&self.to_string()))
     }
 }
 
@@ -201,6 +260,20 @@ mod tests {
         {
             assert!(text.parse::<Check>().is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn password_is_not_quoted() {
+        let error = "htp://me:hunter2@db/".parse::<Check>().expect_err("a typo").to_string();
+        assert!(error.starts_with("\"htp://(secret)@db/\""), "{error}");
+        let check = "http://me:hunter2@db/".parse::<Check>().expect("valid");
+        assert_eq!(format!("{check:?}"), "http://(secret)@db/");
+    }
+
+    #[test]
+    fn url_is_rejected_if_its_saved_text_would_be_too_long() {
+        let url = format!("http://db?{}", "x".repeat(MAX_CHECK_BYTES - "http://db?".len()));
+        assert!(matches!(url.parse::<Check>(), Err(ParseCheckError::TooLong(2049))));
     }
 
     #[test]

@@ -7,6 +7,7 @@ pub(crate) mod cookie_text;
 pub(crate) mod duration;
 pub(crate) mod events;
 pub(crate) mod health_check;
+pub(crate) mod http_request;
 pub(crate) mod keys;
 pub(crate) mod leaders;
 pub(crate) mod members;

@@ -45,19 +45,21 @@ pub(crate) struct Offer {
     /// Free-form key-value metadata.
     #[serde(default)]
     pub(crate) metadata: BTreeMap<String, String>,
-    /// The lease: the agent deregisters the service unless the request is repeated within this time.
+    /// The lease, such as 10s: the agent deregisters the service unless the request is repeated within this time.
     #[serde(
         default,
         with = "crate::api::duration::optional",
         skip_serializing_if = "Option::is_none"
     )]
-    /// The lease, such as 10s: the agent deregisters the service unless the request is repeated within this time.
     #[cfg_attr(test, schema(value_type = Option<String>, nullable = false))]
     pub(crate) ttl: Option<Duration>,
     /// The service's health check.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schema(nullable = false))]
     pub(crate) check: Option<CheckPlan>,
+    /// Further health checks. The service runs only while none of its checks fails.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) checks: Vec<CheckPlan>,
 }
 
 pub(crate) const fn running() -> ServiceStatus {
@@ -83,7 +85,13 @@ impl Offer {
             metadata: service.metadata.clone(),
             ttl: None,
             check: None,
+            checks: Vec::new(),
         }
+    }
+
+    /// Returns all its health checks.
+    pub(crate) fn plans(&self) -> Vec<CheckPlan> {
+        self.check.iter().chain(&self.checks).cloned().collect()
     }
 
     /// Returns the service that it describes. `name` stands for a name or an id that the offer lacks.
@@ -97,6 +105,22 @@ impl Offer {
         service.tags.clone_from(&self.tags);
         service.metadata.clone_from(&self.metadata);
         service
+    }
+}
+
+/// Serializes a service as an [`Offer`], for `#[serde(with = "as_offer")]`.
+pub(crate) mod as_offer {
+    use chisme::Service;
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    use super::Offer;
+
+    pub(crate) fn serialize<S: Serializer>(service: &Service, to: S) -> Result<S::Ok, S::Error> {
+        Offer::of(service).serialize(to)
+    }
+
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Service, D::Error> {
+        Ok(Offer::deserialize(from)?.service(""))
     }
 }
 

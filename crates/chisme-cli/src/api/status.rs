@@ -129,7 +129,8 @@ pub(crate) struct Notice {
     /// When the event last occurred: RFC 3339, UTC.
     #[cfg_attr(test, schema(format = DateTime))]
     pub(crate) at: String,
-    /// The event kind: `refused`, `name_conflict`, `unreached`, `rejected`, `cut_off` or `reconnected`.
+    /// The event kind: `refused`, `name_conflict`, `unreached`, `rejected`, `cut_off`,
+    /// `reconnected` or `not_restored`.
     #[cfg_attr(test, schema(value_type = String))]
     pub(crate) kind: EventKind,
     /// The human-readable text.

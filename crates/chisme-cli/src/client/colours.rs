@@ -37,9 +37,8 @@ fn colour_of(name: &str) -> Option<Colour> {
         "alive" | "up" | "recovered" | "reachable" | "reconnected" | "ready" | "running" => {
             Some(Colour::Green)
         }
-        "suspect" | "busy" | "unreachable" | "starting" | "draining" | "refused" | "rejected" => {
-            Some(Colour::Yellow)
-        }
+        "suspect" | "busy" | "unreachable" | "starting" | "warning" | "draining" | "refused"
+        | "rejected" => Some(Colour::Yellow),
         "down" | "failing" | "cut_off" | "name_conflict" => Some(Colour::Red),
         "left" | "paused" => Some(Colour::Grey),
         _ => None,

@@ -54,6 +54,9 @@ pub(crate) enum ClientError {
     /// The agent rejected the request.
     #[error("{0}")]
     Refused(String),
+    /// The change has taken effect, but the agent could not save it yet.
+    #[error("{0}")]
+    NotSaved(String),
     /// The request itself is invalid.
     #[error("{0}")]
     Invalid(String),
@@ -150,6 +153,7 @@ impl Client {
             StatusCode::BAD_REQUEST | StatusCode::NOT_FOUND | StatusCode::UNPROCESSABLE_ENTITY => {
                 ClientError::Invalid(why)
             }
+            StatusCode::INSUFFICIENT_STORAGE => ClientError::NotSaved(why),
             _ => ClientError::Refused(why),
         })
     }

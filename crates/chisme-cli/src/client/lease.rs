@@ -73,7 +73,7 @@ impl<'a> Registration<'a> {
         if let Some((agent, _)) = &known {
             let registered = agent.register(self.name, self.offer, &self.owner).await;
             if !matches!(registered, Err(ClientError::NoAgent { .. })) {
-                return changed(registered);
+                return self.outcome(registered);
             }
         }
         // Its socket may have moved, because the user has logged out.
@@ -83,7 +83,15 @@ impl<'a> Registration<'a> {
         let status = agent.status().await?;
         self.dns_ttl.set(Duration::from_secs(status.dns_ttl_s));
         self.agent.replace(Some((agent.clone(), status.name)));
-        changed(agent.register(self.name, self.offer, &self.owner).await)
+        self.outcome(agent.register(self.name, self.offer, &self.owner).await)
+    }
+
+    fn outcome(&self, registered: Result<(), ClientError>) -> anyhow::Result<ExitCode> {
+        match registered {
+            // If a restart of the agent loses the registration, the next renewal repeats it.
+            Err(ClientError::NotSaved(_)) if self.offer.ttl.is_some() => Ok(ExitCode::SUCCESS),
+            registered => changed(registered),
+        }
     }
 
     /// Returns how long clients may keep the DNS answers of the agent.
@@ -96,13 +104,15 @@ impl<'a> Registration<'a> {
         self.agent.borrow().as_ref().map(|(agent, _)| agent.clone())
     }
 
-    /// Tells all members that the service takes no new requests. Returns whether they know. The agent refuses this if
-    /// another program keeps the service registered.
+    /// Tells all members that the service takes no new requests. Returns false if the agent refuses, as it does
+    /// if another program keeps the service registered.
     pub(super) async fn drain(&self) -> bool {
         let Some(agent) = self.agent() else { return false };
         let change = StatusChange { status: ServiceStatus::Draining, until_restart: false };
         let drained = agent.set_status(self.name, &change, Some(&self.owner));
-        matches!(timeout(DEREGISTER_TIMEOUT, drained).await, Ok(Ok(())))
+        // An agent that waits for its disk has drained the service already.
+        let answer = timeout(DEREGISTER_TIMEOUT, drained).await;
+        matches!(answer, Ok(Ok(()) | Err(ClientError::NotSaved(_))) | Err(_))
     }
 
     /// Deregisters the service, unless another program keeps it registered.

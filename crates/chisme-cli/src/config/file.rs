@@ -65,6 +65,8 @@ pub(crate) struct ServiceTable {
     #[serde(default)]
     pub(crate) metadata: BTreeMap<String, String>,
     pub(crate) check: Option<CheckPlan>,
+    #[serde(default)]
+    pub(crate) checks: Vec<CheckPlan>,
 }
 
 impl ConfigFile {

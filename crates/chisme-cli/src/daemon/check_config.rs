@@ -3,9 +3,11 @@
 use std::ffi::OsString;
 use std::process::ExitCode;
 
+use chisme::Record;
 use chisme_terminal::{Table, complain, out, stdout_has_colours};
 
 use super::node_builder::{builder, start_error};
+use crate::agent::registry::restore::configuration;
 use crate::config::cookie::in_use::Cookies;
 use crate::config::flags;
 use crate::config::settings::Settings;
@@ -14,7 +16,8 @@ use crate::config::settings::Settings;
 pub(crate) fn check(words: &[OsString]) -> anyhow::Result<ExitCode> {
     let settings = Settings::load(words)?;
     let cookies = Cookies::read(&settings.cookie, &settings.args)?;
-    builder(&settings, &settings.record, &cookies)
+    configuration(&settings)?;
+    builder(&settings, &Record::default(), &cookies)
         .check()
         .map_err(|error| start_error(&settings, &error))?;
     let mut table = Table::new(stdout_has_colours(), &["SETTING", "VALUE", "FROM"]);

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use tokio::net::UnixListener;
 use tokio::sync::watch;
 
-use crate::agent::registry::Registry;
+use crate::agent::registry::handle::Registry;
 use crate::config::cookie::save::CookieFile;
 use crate::http::server::Server;
 use crate::runtime_dir::claim::Claim;
@@ -24,7 +24,7 @@ pub(super) struct ControlSocket {
     pub(super) changes: watch::Receiver<()>,
     pub(super) node: NodeFile,
     pub(super) claim: Claim,
-    pub(super) services: Arc<Registry>,
+    pub(super) registry: Registry,
     pub(super) cookie_file: Arc<Mutex<CookieFile>>,
 }
 
@@ -57,6 +57,7 @@ impl ControlSocket {
                 Ok(None) => {
                     logged_problem.clear();
                     self.describe();
+                    self.registry.keep_saved_at(self.claim.store_path());
                 }
                 Ok(Some(listener)) => {
                     let path = self.claim.socket().display();
@@ -103,7 +104,7 @@ impl ControlSocket {
         listener.set_nonblocking(true)?;
         claim.publish(self.node.clone())?;
         let listener = UnixListener::from_std(listener)?;
-        self.services.move_store(claim.store_path());
+        self.registry.keep_saved_at(claim.store_path());
         let old = std::mem::replace(&mut self.claim, claim);
         if old.socket() == self.claim.socket() {
             // It would remove the new files.

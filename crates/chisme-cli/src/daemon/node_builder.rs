@@ -51,7 +51,7 @@ pub(super) fn builder(settings: &Settings, record: &Record, cookies: &Cookies) -
     let mut builder = Cluster::builder(settings.name.as_str())
         .cookie(cookies.primary.cookie.clone())
         .cluster_name(args.cluster.as_str())
-        .resolver(ResolverSettings::with_nameservers(args.dns_server.clone()))
+        .resolver(resolver_settings(settings))
         .detector(args.preset.detector())
         .require_seeds(args.require_seeds)
         .lifelines(args.lifelines)
@@ -87,6 +87,11 @@ pub(super) fn builder(settings: &Settings, record: &Record, cookies: &Cookies) -
         builder = builder.service(service.clone());
     }
     builder
+}
+
+/// Returns how the agent resolves the names of seeds and health checks.
+pub(super) fn resolver_settings(settings: &Settings) -> ResolverSettings {
+    ResolverSettings::with_nameservers(settings.args.dns_server.clone())
 }
 
 /// Saves the cookie that a member has sent, and returns whether that succeeded.

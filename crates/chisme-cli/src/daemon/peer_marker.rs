@@ -7,7 +7,7 @@ use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use chisme::{Cluster, MemberState, NodeState, Snapshot};
+use chisme::{Cluster, MemberState, NodeState, Snapshot, in_background};
 
 /// How often a node that is joining is checked. Its state may change without an event.
 const JOINING_CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -29,7 +29,7 @@ impl PeerMarker {
             let snapshot = cluster.snapshot();
             let is_joining = cluster.health().state == NodeState::Joining;
             if !is_joining {
-                self.set(has_peers(&snapshot));
+                self.set(has_peers(&snapshot)).await;
             }
             tokio::select! {
                 event = events.next() => if event.is_none() {
@@ -40,12 +40,19 @@ impl PeerMarker {
         }
     }
 
-    fn set(&mut self, has_peers: bool) {
+    async fn set(&mut self, has_peers: bool) {
         if std::mem::replace(&mut self.exists, has_peers) == has_peers {
             return;
         }
+        let path = self.path.clone();
+        // A slow disk must not delay the health checks and the control socket on this thread.
         let result =
-            if has_peers { fs::write(&self.path, "") } else { fs::remove_file(&self.path) };
+            in_background(
+                move || {
+                    if has_peers { fs::write(path, "") } else { fs::remove_file(path) }
+                },
+            )
+            .await;
         if let Err(error) = result
             && error.kind() != ErrorKind::NotFound
         {

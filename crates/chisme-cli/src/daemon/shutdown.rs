@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::process::ExitCode;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use chisme::NodeName;
@@ -41,7 +42,7 @@ pub(super) enum Ended {
 
 /// Handles signals until the node stops.
 pub(super) async fn until_stopped(
-    state: &AgentState,
+    state: &Arc<AgentState>,
     signals: &mut Signals,
     reloader: &mut reload::Reloader,
 ) -> Result<(), Ended> {
@@ -83,9 +84,9 @@ pub(super) async fn until_stopped(
 }
 
 /// Starts to leave the cluster. The node stops when that is done.
-fn leave(state: &AgentState, why: &str) {
+fn leave(state: &Arc<AgentState>, why: &str) {
     systemd::report_leave();
     tracing::info!("leaving the cluster: {why}");
-    let candidacies = std::sync::Arc::clone(&state.candidacies);
-    tokio::spawn(async move { candidacies.close_and_leave().await });
+    let state = Arc::clone(state);
+    tokio::spawn(async move { state.leave().await });
 }

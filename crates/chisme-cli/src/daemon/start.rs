@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::process::ExitCode;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::Context;
-use chisme::Cluster;
+use chisme::seed::Resolver;
 use parking_lot::Mutex;
 use tokio::net::UnixListener;
 use tokio::sync::watch;
@@ -15,28 +15,29 @@ use tokio::task::JoinSet;
 
 use super::control_socket::ControlSocket;
 use super::event_output::{record_events, report_ready};
-use super::node_builder::start;
+use super::node_builder::{resolver_settings, start};
 use super::peer_marker::PeerMarker;
 use super::shutdown::{Ended, exit_code, until_stopped};
 use super::siblings::Siblings;
 use super::{address_changes, dir_watcher};
 use crate::agent::candidacies::Candidacies;
 use crate::agent::catalog::{Catalog, Retention};
+use crate::agent::checks::tcp::Dialer;
 use crate::agent::cookie_change::FileVersions;
+use crate::agent::desired::record::Detail;
 use crate::agent::event_log::EventLog;
 use crate::agent::message_log::MessageLog;
 use crate::agent::metrics::Metrics;
 use crate::agent::notices::Notices;
-use crate::agent::registry::Registry;
+use crate::agent::registry::handle::Registry;
+use crate::agent::registry::restore::{configuration, restore};
 use crate::agent::reload;
 use crate::agent::state::{AgentState, Origins};
-use crate::agent::store::{Store, StoredState};
 use crate::config::cookie::in_use::Cookies;
 use crate::config::flags::EventFormat;
 use crate::config::host_address::HostAddress;
 use crate::config::settings::Settings;
 use crate::http::access::Access;
-use crate::http::consul::checks::ConsulChecks;
 use crate::http::router::router;
 use crate::http::server::{Http, Server, bind_http};
 use crate::listener::descriptors;
@@ -93,6 +94,7 @@ async fn run_node(
     stdout: Option<LogWriter>,
 ) -> anyhow::Result<ExitCode> {
     let mut signals = Signals::listen().context("cannot install signal handlers")?;
+    let configuration = configuration(&settings)?;
     cookies.log_origins();
     let http = bind_http(&settings)?;
     let dns = dns::Server::bind(&settings).await?;
@@ -100,7 +102,7 @@ async fn run_node(
     let dir = RuntimeDir::open(runtime_dir.as_deref())?;
     let (claim, control_listener) = dir.claim(&settings.name)?;
     control_listener.set_nonblocking(true)?;
-    let (store, saved) = Store::open(claim.store_path(), &settings);
+    let restored = restore(&claim.store_path(), configuration)?;
 
     // The node, with what was set before the last restart
     let cluster_name = settings.args.cluster.to_string();
@@ -114,13 +116,15 @@ async fn run_node(
     ::metrics::set_global_recorder(metrics.clone())
         .context("cannot install the metrics recorder")?;
     let started = Instant::now();
-    let record = saved.record(&settings.record);
+    let record = restored.state.record(Detail::Full);
     let peer_marker = PeerMarker::read(claim.peer_marker_path());
     let cluster = start(&settings, &record, &cookies, &peer_marker, siblings_receiver).await?;
     let retention = retention(&settings, &peer_marker);
     tokio::spawn(peer_marker.follow(cluster.clone()));
     let events = cluster.events();
-    let services = restore_services(&cluster, store, &saved, &settings).await;
+    let dialer = Dialer::new(Resolver::new(resolver_settings(&settings)));
+    let registry = Registry::start(cluster.clone(), restored.state, claim.store_path(), dialer)
+        .context("cannot start a thread")?;
 
     // Now other processes may find the agent.
     let node = NodeFile {
@@ -134,19 +138,18 @@ async fn run_node(
     };
     claim.publish(node.clone())?;
     let origins = Origins::of(&settings, &cookies, &cluster, &BTreeMap::new()).await;
-    let consul_checks = ConsulChecks::restore(cluster.clone(), Arc::clone(&services)).await;
     let state = Arc::new(AgentState {
         dns_ttl: settings.args.dns_ttl,
         catalog: Catalog::follow(&cluster, retention),
         metrics,
-        services: Arc::clone(&services),
+        registry: registry.clone(),
         candidacies: Candidacies::new(cluster.clone()),
         event_log: EventLog::new(&cluster),
         messages: MessageLog::follow(&cluster),
         cluster,
         cluster_name,
         started,
-        notices: Mutex::new(Notices::default()),
+        notices: Mutex::new(Notices::not_restored(restored.notices, SystemTime::now())),
         origins: Mutex::new(origins),
         cookie_file: Arc::clone(&cookies.file),
     });
@@ -161,12 +164,9 @@ async fn run_node(
     // The servers
     let (stop, stopping) = watch::channel(false);
     let mut servers = JoinSet::new();
-    let owner_api = Server::new(
-        "control",
-        router(Arc::clone(&state), Arc::clone(&consul_checks), Access::Owner),
-    )?;
+    let owner_api = Server::new("control", router(Arc::clone(&state), Access::Owner))?;
     let cookie_file = Arc::clone(&cookies.file);
-    let control = ControlSocket { runtime_dir, changes, node, claim, services, cookie_file };
+    let control = ControlSocket { runtime_dir, changes, node, claim, registry, cookie_file };
     let control_listener = UnixListener::from_std(control_listener)?;
     servers.spawn(control.serve(control_listener, owner_api, stopping.clone()));
     if let Some(Http { listener, runtime }) = http {
@@ -174,7 +174,7 @@ async fn run_node(
         tracing::info!("serving HTTP on http://{addr}");
         let may_write = settings.args.http_write;
         let access = Access::Network { may_write, is_local: addr.ip().is_loopback() };
-        let api = Server::new("http", router(Arc::clone(&state), consul_checks, access))?;
+        let api = Server::new("http", router(Arc::clone(&state), access))?;
         servers.spawn_on(api.serve(listener, stopping), &runtime);
     }
     if let Some(dns) = dns {
@@ -193,29 +193,14 @@ async fn run_node(
         _ = tokio::time::timeout(LAST_EVENTS_TIMEOUT, record_events).await;
     }
     systemd.abort();
-    stop.send_replace(true);
     if !matches!(ended, Err(Ended::Forced(_))) {
+        // The next agent with this name can start as soon as the control socket is gone.
+        state.registry.close().await;
+        stop.send_replace(true);
         // The server has its own timeout for stopping.
         servers.join_all().await;
     }
     exit_code(ended, state.cluster.name())
-}
-
-/// Returns the registry, with the leases and checks of the last run.
-async fn restore_services(
-    cluster: &Cluster,
-    store: Store,
-    saved: &StoredState,
-    settings: &Settings,
-) -> Arc<Registry> {
-    let services = Registry::new(cluster.clone(), store);
-    for (id, service) in saved.supervised(settings) {
-        if let Err(error) = services.restore(&id, service).await {
-            tracing::error!("cannot register the service {id}: {error}");
-        }
-    }
-    services.save().await;
-    services
 }
 
 fn retention(settings: &Settings, peer_marker: &PeerMarker) -> Retention {

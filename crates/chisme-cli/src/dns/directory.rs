@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use chisme::{Member, Service, ServiceStatus, Snapshot};
+use chisme::{Member, Service, Snapshot};
 
 use super::names;
 use crate::api::service_tags::has_tag;
@@ -115,7 +115,7 @@ impl Directory {
             }
             is_known = true;
             // An instance with the weight 0 gets no requests.
-            if service.status == ServiceStatus::Running && service.weight > 0 {
+            if service.status.accepts_requests() && service.weight > 0 {
                 let priority = self.priority(member);
                 instances.push(Instance {
                     member,

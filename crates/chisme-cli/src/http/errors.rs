@@ -3,11 +3,12 @@
 use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use chisme::{ChangeError, RecordError, Stopped};
+use chisme::{RecordError, Stopped};
 use serde::Serialize;
 
 use crate::agent::catalog::Unavailable;
-use crate::agent::registry::ServiceError;
+use crate::agent::desired::change::Refusal;
+use crate::agent::registry::handle::RegistryError;
 use crate::api::problem::Problem;
 use crate::process::panics::Panicked;
 
@@ -20,29 +21,41 @@ pub(super) fn invalid(error: impl ToString) -> Response {
     problem(StatusCode::UNPROCESSABLE_ENTITY, error.to_string())
 }
 
-pub(super) fn changed(result: Result<(), ChangeError>) -> Response {
-    match result {
-        Ok(()) => Json(()).into_response(),
-        Err(ChangeError::Record(error @ RecordError::NotRegistered(_))) => {
-            problem(StatusCode::NOT_FOUND, error.to_string())
-        }
-        Err(ChangeError::Stopped(stopped)) => or_stopped::<()>(Err(stopped)),
-        Err(error) => invalid(error),
-    }
-}
-
-pub(super) fn service_changed(result: Result<(), ServiceError>) -> Response {
-    match result {
-        Ok(()) => changed(Ok(())),
-        Err(ServiceError::Change(error)) => changed(Err(error)),
-        Err(error) => problem(StatusCode::CONFLICT, error.to_string()),
-    }
+pub(super) fn changed(result: Result<(), RegistryError>) -> Response {
+    result.map(Json).into_response()
 }
 
 pub(super) fn or_stopped<T: Serialize>(answer: Result<T, Stopped>) -> Response {
     match answer {
         Ok(answer) => Json(answer).into_response(),
         Err(stopped) => problem(StatusCode::SERVICE_UNAVAILABLE, stopped.to_string()),
+    }
+}
+
+impl IntoResponse for RegistryError {
+    fn into_response(self) -> Response {
+        let status = match &self {
+            Self::Refused(refusal) => status_of(refusal),
+            Self::NotSaved(_) => StatusCode::INSUFFICIENT_STORAGE,
+            Self::Panicked(_) => StatusCode::INTERNAL_SERVER_ERROR,
+        };
+        problem(status, self.to_string())
+    }
+}
+
+const fn status_of(refusal: &Refusal) -> StatusCode {
+    match refusal {
+        Refusal::Held { .. }
+        | Refusal::Permanent(_)
+        | Refusal::NotOnlyOwner(_)
+        | Refusal::TooManyLeases(_)
+        | Refusal::Reserved(_) => StatusCode::CONFLICT,
+        Refusal::UnknownCheck(_) | Refusal::Record(RecordError::NotRegistered(_)) => {
+            StatusCode::NOT_FOUND
+        }
+        Refusal::NoTtl(_) | Refusal::TooManyChecks => StatusCode::BAD_REQUEST,
+        Refusal::Leaving => StatusCode::SERVICE_UNAVAILABLE,
+        Refusal::Record(_) => StatusCode::UNPROCESSABLE_ENTITY,
     }
 }
 

@@ -5,7 +5,7 @@
 //! `openapi` generates `openapi.json`.
 
 pub(crate) mod access;
-pub(crate) mod consul;
+mod consul;
 mod errors;
 mod handler_state;
 mod handlers;

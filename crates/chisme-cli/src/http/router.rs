@@ -3,14 +3,13 @@
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::{Extension, Request};
+use axum::extract::Request;
 use axum::http::{Method, StatusCode, Uri, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get, post, put};
 
 use super::access::{Access, refusal};
-use super::consul::checks::ConsulChecks;
 use super::consul::{agent, catalog, health, unsupported};
 use super::errors::problem;
 use super::handler_state::HandlerState;
@@ -24,11 +23,7 @@ use crate::agent::state::AgentState;
 pub(crate) const OPENAPI: &str = include_str!("openapi.json");
 
 /// Returns the service for a listener.
-pub(crate) fn router(
-    agent: Arc<AgentState>,
-    consul_checks: Arc<ConsulChecks>,
-    access: Access,
-) -> Router {
+pub(crate) fn router(agent: Arc<AgentState>, access: Access) -> Router {
     let mut router = Router::new();
     for (path, methods) in routes().into_iter().chain(consul_routes()) {
         router = router.route(path, methods);
@@ -47,13 +42,17 @@ pub(crate) fn router(
                 None => next.run(request).await,
             }
         }))
-        .layer(Extension(consul_checks))
         .with_state(HandlerState { agent, reporting: Arc::default(), access })
 }
 
 /// Returns the paths that `openapi.json` describes, with parameters as `openapi.json` writes them.
 pub(crate) fn paths() -> Vec<String> {
     routes().into_iter().map(|(path, _)| path.replace("{*", "{")).collect()
+}
+
+/// Like [`paths`], for the rest of the Consul API.
+pub(crate) fn consul_paths() -> Vec<String> {
+    consul_routes().into_iter().map(|(path, _)| path.replace("{*", "{")).collect()
 }
 
 fn routes() -> Vec<(&'static str, MethodRouter<HandlerState>)> {

@@ -1,12 +1,14 @@
 //! Claims a node name in the runtime directory, and creates the control socket. A second agent of that name is rejected here.
 
 use std::fs::{self, Permissions};
+use std::hash::Hasher;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 use chisme::NodeName;
+use fnv::FnvHasher;
 
 use super::directory::RuntimeDir;
 use super::node_file::{NodeFile, read_node, replace_file};
@@ -99,9 +101,9 @@ impl Claim {
         &self.socket
     }
 
-    /// Returns the path of the file for the next agent with this name.
+    /// Returns the path of the state file, which has the tags and services for the next start.
     pub(crate) fn store_path(&self) -> PathBuf {
-        self.json.with_extension("saved")
+        self.json.with_extension("services.saved")
     }
 
     /// Returns the path of the file that tells the next agent with this name that this one had peers.
@@ -128,9 +130,7 @@ pub(super) fn is_listening(socket: &Path) -> bool {
 
 /// FNV-1a with 64 bits. It is the same in all builds, unlike the hash of the standard library.
 fn fnv(bytes: &[u8]) -> u64 {
-    let mut hash: u64 = 0xcbf2_9ce4_8422_2325;
-    for byte in bytes {
-        hash = (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
-    }
-    hash
+    let mut hasher = FnvHasher::default();
+    hasher.write(bytes);
+    hasher.finish()
 }

@@ -151,7 +151,8 @@ impl Service {
 }
 
 numbered! {
-    /// The status of a service instance. Only [`Running`](Self::Running) instances receive traffic.
+    /// The status of a service instance. Only [`Running`](Self::Running) and
+    /// [`Warning`](Self::Warning) instances receive traffic.
     #[derive(Default)]
     #[non_exhaustive]
     pub enum ServiceStatus {
@@ -166,6 +167,15 @@ numbered! {
         Paused = 3 "paused",
         /// Accepts no requests, because a health check has failed.
         Failing = 4 "failing",
+        /// Runs and accepts requests, but a health check reports overload or degradation.
+        Warning = 5 "warning",
+    }
+}
+
+impl ServiceStatus {
+    /// Returns whether an instance with this status counts as running, and receives traffic.
+    pub const fn accepts_requests(self) -> bool {
+        matches!(self, Self::Running | Self::Warning)
     }
 }
 

@@ -104,7 +104,7 @@ pub struct Service {
     #[serde(default)]
     #[cfg_attr(feature = "utoipa", schema(required))]
     pub port: u16,
-    /// `starting`, `running`, `draining`, `paused` or `failing`.
+    /// `starting`, `running`, `draining`, `paused`, `failing` or `warning`.
     #[cfg_attr(feature = "utoipa", schema(schema_with = schema::service_status))]
     pub status: String,
     /// The service's weight in weighted selection.
@@ -363,7 +363,7 @@ mod schema {
 
     pub(super) fn service_status() -> ObjectBuilder {
         one_of(
-            &["starting", "running", "draining", "paused", "failing"],
+            &["starting", "running", "draining", "paused", "failing", "warning"],
             "Only running services receive requests.",
         )
     }

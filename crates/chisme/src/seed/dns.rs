@@ -4,7 +4,7 @@
 //! Nothing is cached: each query reads the system's settings again, because a node may start before its network.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use chisme_proto::MAX_SEEDS;
@@ -50,7 +50,7 @@ impl Dns {
         host: String,
         family: RecordType,
     ) -> Result<Vec<IpAddr>, SeedError> {
-        let listed = hosts_file(&host, family);
+        let listed = hosts_file(&host, &[family]);
         // If several containers have the name of their service as host name, the hosts file of each lists only itself.
         if listed.iter().any(|ip| !is_own(*ip)) {
             return Ok(listed);
@@ -169,10 +169,24 @@ impl Settings {
     }
 }
 
-fn hosts_file(host: &str, family: RecordType) -> Vec<IpAddr> {
-    let (Ok(name), Ok(hosts)) = (host.parse(), Hosts::from_system()) else { return Vec::new() };
-    let Some(lookup) = hosts.lookup_static_host(&Query::query(name, family)) else {
+/// Returns the addresses of a name that needs no name server, IPv4 first.
+pub(super) fn local_addresses(host: &str) -> Vec<IpAddr> {
+    // RFC 6761, section 6.3.
+    if host.eq_ignore_ascii_case("localhost") {
+        return vec![Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
+    }
+    hosts_file(host, &[RecordType::A, RecordType::AAAA])
+}
+
+fn hosts_file(host: &str, families: &[RecordType]) -> Vec<IpAddr> {
+    let (Ok(name), Ok(hosts)) = (host.parse::<Name>(), Hosts::from_system()) else {
         return Vec::new();
     };
-    lookup.answers().iter().filter_map(|record| record.data.ip_addr()).collect()
+    let mut found = Vec::new();
+    for &family in families {
+        if let Some(lookup) = hosts.lookup_static_host(&Query::query(name.clone(), family)) {
+            found.extend(lookup.answers().iter().filter_map(|record| record.data.ip_addr()));
+        }
+    }
+    found
 }

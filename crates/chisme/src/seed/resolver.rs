@@ -97,8 +97,16 @@ impl Resolver {
         Ok(gather(lookups, until).await?.concat())
     }
 
+    /// Returns the addresses of `localhost` and of a name in the hosts file, without asking DNS.
+    #[cfg(feature = "dns")]
+    #[doc(hidden)]
+    pub fn local_addresses(host: &str) -> Vec<IpAddr> {
+        super::dns::local_addresses(host)
+    }
+
     /// Returns all addresses of a host, or the address itself if it is a literal.
-    async fn addresses(&self, host: &str) -> Result<Vec<IpAddr>, SeedError> {
+    #[doc(hidden)]
+    pub async fn addresses(&self, host: &str) -> Result<Vec<IpAddr>, SeedError> {
         match host.parse() {
             Ok(ip) => Ok(vec![ip]),
             Err(_) => self.0.addresses(host).await,

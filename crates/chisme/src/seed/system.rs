@@ -3,11 +3,10 @@
 
 use std::net::{IpAddr, ToSocketAddrs};
 
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, oneshot};
 
 use super::SeedError;
 use crate::system::os;
-use crate::system::thread::in_background;
 
 /// The limit of threads that wait for the system. A call cannot be cancelled, and may take half a minute.
 const MAX_THREADS: usize = 16;
@@ -21,10 +20,14 @@ pub(super) async fn addresses(host: String) -> Result<Vec<IpAddr>, SeedError> {
         ));
     }
     let thread = THREADS.acquire().await.expect("the semaphore is never closed");
-    let found = in_background(move || {
+    let (sender, found) = oneshot::channel();
+    // Without a thread the lookup fails. On this thread it could block the node for half a minute.
+    let spawned = std::thread::Builder::new().spawn(move || {
         let _thread = thread;
-        (host, 0).to_socket_addrs()
+        _ = sender.send((host, 0).to_socket_addrs());
     });
-    let found = found.await.map_err(|error| SeedError::Other(error.to_string()))?;
+    spawned.map_err(|error| SeedError::Other(format!("cannot start a thread: {error}")))?;
+    let found = found.await.expect("the thread does not panic");
+    let found = found.map_err(|error| SeedError::Other(error.to_string()))?;
     Ok(found.map(|addr| addr.ip()).collect())
 }

@@ -7,19 +7,22 @@ use http_body_util::{BodyExt, Full, Limited};
 use hyper::Request;
 use hyper::header::HeaderValue;
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use tokio::task::JoinSet;
 
-use super::tcp::{Failure, connect};
+use super::tcp::{Dialer, Failure};
 
 /// The maximum size of an answer in bytes.
 const MAX_ANSWER_BYTES: usize = 4096;
 
 /// Calls `grpc.health.v1.Health/Check`. A message travels as a flag, its length in four bytes, and its bytes.
-pub(super) async fn check(server: &str, service: &str) -> Result<(), Failure> {
-    let stream = connect(server.to_owned()).await?;
+pub(super) async fn check(dialer: &Dialer, server: &str, service: &str) -> Result<(), Failure> {
+    let stream = dialer.connect(server).await?;
     let io = TokioIo::new(stream);
     let (mut sender, connection) =
         hyper::client::conn::http2::handshake(TokioExecutor::new(), io).await?;
-    tokio::spawn(connection);
+    // The connection ends with the check, also after a timeout.
+    let mut task = JoinSet::new();
+    task.spawn(connection);
     // Field 1 is the name of the service. It is left out if it is empty.
     let message = match u8::try_from(service.len())? {
         0 => Vec::new(),
@@ -48,15 +51,13 @@ pub(super) async fn check(server: &str, service: &str) -> Result<(), Failure> {
 mod tests {
     use std::convert::Infallible;
 
+    use chisme::seed::{Resolver, ResolverSettings};
     use hyper::Response;
     use hyper::body::Incoming;
     use hyper::header::{HeaderMap, HeaderName};
     use hyper::service::service_fn;
 
     use super::*;
-    use crate::agent::checks::probe::Outcome;
-    use crate::agent::checks::tls::Verification;
-    use crate::api::health_check::Check;
 
     /// Answers calls of the health protocol: `billing` is serving, and others are not.
     async fn answer_health(request: Request<Incoming>) -> Result<Response<BoxBody>, Infallible> {
@@ -84,9 +85,10 @@ mod tests {
                 tokio::spawn(connection);
             }
         });
-        let check =
-            |service: &str| format!("grpc://{addr}/{service}").parse::<Check>().expect("valid");
-        assert_eq!(check("billing").run(Verification::Skip).await, Ok(Outcome::Works(None)));
-        assert_eq!(check("other").run(Verification::Skip).await, Err("not serving".to_owned()));
+        let dialer = Dialer::new(Resolver::new(ResolverSettings::default()));
+        let server = addr.to_string();
+        assert!(check(&dialer, &server, "billing").await.is_ok());
+        let error = check(&dialer, &server, "other").await.expect_err("it is not serving");
+        assert_eq!(error.to_string(), "not serving");
     }
 }

@@ -1,43 +1,164 @@
-//! The GET request of an HTTP or HTTPS health check.
+//! The request of an HTTP or HTTPS health check, and the redirects that it follows.
 
 use bytes::Bytes;
 use data_encoding::BASE64;
-use http_body_util::Empty;
-use hyper::{Request, Uri};
+use http_body_util::Full;
+use hyper::body::Body;
+use hyper::header::{
+    ACCEPT, AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, HOST, HeaderValue, LOCATION, USER_AGENT,
+};
+use hyper::http::response::Parts;
+use hyper::{HeaderMap, Method, Request, StatusCode, Uri};
 use hyper_util::rt::TokioIo;
 use percent_encoding::percent_decode_str;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::task::JoinSet;
+use url::{Position, Url};
 
-use super::tcp::{Failure, connect};
+use super::tcp::{Dialer, Failure};
 use super::tls::{Verification, handshake};
+use crate::agent::desired::check::{CheckResult, Health};
+use crate::api::health_check::CheckPlan;
 
-/// Returns the status of the answer to a GET request.
-pub(super) async fn get(uri: &Uri, verification: Verification) -> Result<u16, Failure> {
-    let host = uri.host().unwrap_or_default();
-    let is_tls = uri.scheme_str() == Some("https");
-    let port = uri.port_u16().unwrap_or(if is_tls { 443 } else { 80 });
-    let stream = connect(format!("{host}:{port}")).await?;
-    if is_tls {
-        return send(uri, handshake(stream, host, verification).await?).await;
+/// The maximum number of redirects that a check follows, as in Go's HTTP client.
+const MAX_REDIRECTS: usize = 10;
+
+/// Runs an HTTP check. As in Consul, status 429 is a warning.
+///
+/// Redirects to the same scheme, host and port are followed. Any other server must not get the
+/// check's credentials, and says nothing about this instance, so such a redirect is a warning.
+pub(super) async fn check(
+    dialer: &Dialer,
+    uri: &Uri,
+    plan: &CheckPlan,
+) -> Result<CheckResult, Failure> {
+    let mut request = first_request(uri, plan)?;
+    for _ in 0..=MAX_REDIRECTS {
+        let response = exchange(dialer, uri, plan, request.clone()).await?;
+        let status = response.status;
+        let location = response.headers.get(LOCATION).filter(|_| status.is_redirection());
+        let Some(location) = location else { return Ok(result_of(status)) };
+        if plan.disable_redirects {
+            return Err(
+                format!("HTTP status {}, and redirects are disabled", status.as_u16()).into()
+            );
+        }
+        let Some(path) = path_on_same_server(uri, &request, location) else {
+            let output = format!(
+                "HTTP status {}: a redirect to another scheme, host or port is not followed",
+                status.as_u16()
+            );
+            return Ok(CheckResult::new(Health::Warning, output));
+        };
+        redirect(&mut request, status, path);
     }
-    send(uri, stream).await
+    Err(format!("more than {MAX_REDIRECTS} redirects").into())
 }
 
-async fn send<S>(uri: &Uri, stream: S) -> Result<u16, Failure>
+/// Returns the `HOST:PORT` to which a check connects.
+pub(super) fn server(uri: &Uri) -> String {
+    let default_port = if is_tls(uri) { 443 } else { 80 };
+    format!("{}:{}", uri.host().unwrap_or_default(), uri.port_u16().unwrap_or(default_port))
+}
+
+fn is_tls(uri: &Uri) -> bool {
+    uri.scheme_str() == Some("https")
+}
+
+fn result_of(status: StatusCode) -> CheckResult {
+    let health = match status.as_u16() {
+        200..400 => return CheckResult::new(Health::Passing, ""),
+        429 => Health::Warning,
+        _ => Health::Critical,
+    };
+    CheckResult::new(health, format!("HTTP status {}", status.as_u16()))
+}
+
+fn first_request(uri: &Uri, plan: &CheckPlan) -> Result<Request<Full<Bytes>>, Failure> {
+    let authority = uri.authority().map_or("", |authority| authority.as_str());
+    let (credentials, host) = authority.rsplit_once('@').unwrap_or(("", authority));
+    let mut headers = HeaderMap::new();
+    headers.insert(HOST, host.parse()?);
+    headers.insert(USER_AGENT, HeaderValue::from_static("chisme"));
+    headers.insert(ACCEPT, HeaderValue::from_static("*/*"));
+    if !credentials.is_empty() {
+        let credentials: Vec<u8> = percent_decode_str(credentials).collect();
+        headers.insert(AUTHORIZATION, format!("Basic {}", BASE64.encode(&credentials)).parse()?);
+    }
+    // The user's headers replace these defaults.
+    headers.extend(HeaderMap::clone(&plan.headers.0));
+
+    let body = plan.body.clone().map(|body| body.0).unwrap_or_default();
+    let mut request = Request::new(Full::from(body));
+    *request.method_mut() = plan.method.clone().map_or(Method::GET, |method| method.0);
+    *request.uri_mut() = match uri.query() {
+        Some(query) => format!("{}?{query}", uri.path()).parse()?,
+        None => uri.path().parse()?,
+    };
+    *request.headers_mut() = headers;
+    Ok(request)
+}
+
+/// Returns the path and query of a redirect, unless it leads to another server.
+fn path_on_same_server(
+    uri: &Uri,
+    request: &Request<Full<Bytes>>,
+    location: &HeaderValue,
+) -> Option<Uri> {
+    let scheme = uri.scheme_str()?;
+    let requested = Url::parse(&format!("{scheme}://{}{}", server(uri), request.uri())).ok()?;
+    let target = requested.join(str::from_utf8(location.as_bytes()).ok()?).ok()?;
+    // A server builds its own URLs from the `Host` header, which the user may have set.
+    let host = request.headers().get(HOST)?.to_str().ok()?;
+    let virtual_host = Url::parse(&format!("{scheme}://{host}")).ok();
+    let is_virtual_host = virtual_host.is_some_and(|url| url.origin() == target.origin());
+    if target.origin() != requested.origin() && !is_virtual_host {
+        return None;
+    }
+    target[Position::BeforePath..Position::AfterQuery].parse().ok()
+}
+
+/// Turns a request into the one that follows its redirect (RFC 9110, section 15.4).
+fn redirect(request: &mut Request<Full<Bytes>>, status: StatusCode, path: Uri) {
+    *request.uri_mut() = path;
+    if matches!(status, StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT) {
+        return;
+    }
+    if request.method() != Method::HEAD {
+        *request.method_mut() = Method::GET;
+    }
+    *request.body_mut() = Full::default();
+    request.headers_mut().remove(CONTENT_TYPE);
+}
+
+/// Sends a request on a new connection, and returns the head of the response.
+async fn exchange(
+    dialer: &Dialer,
+    uri: &Uri,
+    plan: &CheckPlan,
+    request: Request<Full<Bytes>>,
+) -> Result<Parts, Failure> {
+    let stream = dialer.connect(&server(uri)).await?;
+    if !is_tls(uri) {
+        return send(stream, request).await;
+    }
+    let verification =
+        if plan.tls_skip_verify { Verification::Skip } else { Verification::SystemRoots };
+    send(handshake(stream, uri.host().unwrap_or_default(), verification).await?, request).await
+}
+
+async fn send<S>(stream: S, mut request: Request<Full<Bytes>>) -> Result<Parts, Failure>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
+    // hyper omits the length of an empty body, and some servers answer that with status 411.
+    if !request.method().is_safe() && request.body().is_end_stream() {
+        request.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from(0));
+    }
     let (mut sender, connection) =
         hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-    tokio::spawn(connection);
-    let path = uri.path_and_query().map_or("/", |path| path.as_str());
-    let authority = uri.authority().map_or("", |authority| authority.as_str());
-    let (credentials, host) = authority.rsplit_once('@').unwrap_or(("", authority));
-    let mut request = Request::get(path).header("host", host).header("user-agent", "chisme");
-    if !credentials.is_empty() {
-        let credentials: Vec<u8> = percent_decode_str(credentials).collect();
-        request = request.header("authorization", format!("Basic {}", BASE64.encode(&credentials)));
-    }
-    let request = request.body(Empty::<Bytes>::new())?;
-    Ok(sender.send_request(request).await?.status().as_u16())
+    // The connection ends with the check, also after a timeout.
+    let mut task = JoinSet::new();
+    task.spawn(connection);
+    Ok(sender.send_request(request).await?.into_parts().0)
 }

@@ -7,5 +7,5 @@ mod http;
 mod probe;
 pub(crate) mod published;
 pub(crate) mod schedule;
-mod tcp;
+pub(crate) mod tcp;
 mod tls;

@@ -2,77 +2,67 @@
 
 use std::error::Error;
 use std::io;
-use std::net::IpAddr;
 use std::process::Stdio;
 
 use chisme_terminal::system;
 use rustix::process::{Pid, Signal, kill_process_group};
 
-use super::http::get;
-use super::tcp::{connect, is_resource_exhaustion};
-use super::tls::Verification;
-use crate::api::health_check::Check;
+use super::http;
+use super::published::PublishedPort;
+use super::tcp::{Dialer, Failure};
+use crate::agent::desired::check::{CheckResult, Health};
+use crate::api::health_check::{Check, CheckPlan};
 
-impl Check {
-    /// Runs the check once. The error says why the service does not work.
-    pub(super) async fn run(&self, verification: Verification) -> Result<Outcome, String> {
-        match self {
-            Self::Http(uri) => {
-                let status = match get(uri, verification).await {
-                    Ok(status) => status,
-                    Err(error) if is_resource_exhaustion(&*error) => return Ok(Outcome::Unknown),
-                    Err(error) => return Err(reason(&*error)),
-                };
-                if (200..400).contains(&status) {
-                    Ok(Outcome::Works(None))
-                } else {
-                    Err(format!("HTTP status {status}"))
-                }
-            }
-            Self::Port => Err("this check needs a service".to_owned()),
-            Self::Tcp(server) => match connect(server.clone()).await {
-                Ok(_) => Ok(Outcome::Works(None)),
-                Err(error) if is_resource_exhaustion(&error) => Ok(Outcome::Unknown),
-                Err(error) => Err(system(&error)),
-            },
-            #[cfg(feature = "grpc")]
-            Self::Grpc { server, service } => match super::grpc::check(server, service).await {
-                Ok(()) => Ok(Outcome::Works(None)),
-                Err(error) if is_resource_exhaustion(&*error) => Ok(Outcome::Unknown),
-                Err(error) => Err(reason(&*error)),
-            },
-            #[cfg(not(feature = "grpc"))]
-            Self::Grpc { .. } => {
-                Err(crate::api::health_check::ParseCheckError::WithoutGrpc.to_string())
-            }
-            Self::Command(command) => {
-                let mut shell = tokio::process::Command::new("sh");
-                // A check may come from a program that does not know the cookie.
-                crate::config::secret_variables::remove_secrets(shell.as_std_mut());
-                shell.args(["-c", command]).process_group(0);
-                shell.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-                let mut shell = match shell.spawn() {
-                    Ok(shell) => shell,
-                    Err(error) if is_resource_exhaustion(&error) => return Ok(Outcome::Unknown),
-                    Err(error) => return Err(system(&error)),
-                };
-                let mut group =
-                    ProcessGroup(shell.id().and_then(|id| Pid::from_raw(id.cast_signed())));
-                let status = shell.wait().await.map_err(|error| system(&error))?;
-                group.0 = None;
-                if status.success() { Ok(Outcome::Works(None)) } else { Err(status.to_string()) }
-            }
-        }
+/// Runs a check once. With `port`, the service must also listen where it is published.
+///
+/// # Errors
+/// Why the service does not work, or why the agent could not test it.
+pub(super) async fn run(
+    plan: &CheckPlan,
+    dialer: &Dialer,
+    port: Option<&mut PublishedPort>,
+) -> Result<CheckResult, Failure> {
+    let Some(port) = port else { return run_target(plan, dialer).await };
+    if plan.target == Check::Port {
+        let address = port.connect(dialer).await?;
+        return Ok(CheckResult { address, ..CheckResult::new(Health::Passing, "") });
     }
+    // A failure or a timeout makes the next run verify the published addresses again.
+    let verified = port.take_verified();
+    let mut result = run_target(plan, dialer).await?;
+    if result.health != Health::Critical {
+        result.address = port.confirm(&plan.target, verified, dialer).await?;
+    }
+    Ok(result)
 }
 
-/// The result of a check of a service that has not failed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Outcome {
-    /// With the address to publish, if the service does not listen at all addresses of its node.
-    Works(Option<IpAddr>),
-    /// The check could not begin.
-    Unknown,
+async fn run_target(plan: &CheckPlan, dialer: &Dialer) -> Result<CheckResult, Failure> {
+    match &plan.target {
+        Check::Http(uri) => return http::check(dialer, uri, plan).await,
+        Check::Port => return Err("this check needs a service".into()),
+        Check::Tcp(server) => _ = dialer.connect(server).await?,
+        #[cfg(feature = "grpc")]
+        Check::Grpc { server, service } => super::grpc::check(dialer, server, service).await?,
+        #[cfg(not(feature = "grpc"))]
+        Check::Grpc { .. } => {
+            return Err(crate::api::health_check::ParseCheckError::WithoutGrpc.into());
+        }
+        Check::Command(command) => run_command(command).await?,
+    }
+    Ok(CheckResult::new(Health::Passing, ""))
+}
+
+async fn run_command(command: &str) -> Result<(), Failure> {
+    let mut shell = tokio::process::Command::new("sh");
+    // A check may come from a program that does not know the cookie.
+    crate::config::secret_variables::remove_secrets(shell.as_std_mut());
+    shell.args(["-c", command]).process_group(0);
+    shell.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+    let mut shell = shell.spawn()?;
+    let mut group = ProcessGroup(shell.id().and_then(|id| Pid::from_raw(id.cast_signed())));
+    let status = shell.wait().await?;
+    group.0 = None;
+    if status.success() { Ok(()) } else { Err(status.to_string().into()) }
 }
 
 /// The processes of a command. Dropping it kills them.
@@ -87,7 +77,8 @@ impl Drop for ProcessGroup {
     }
 }
 
-fn reason(error: &(dyn Error + 'static)) -> String {
+/// Returns the text of a failure for the operator.
+pub(super) fn reason(error: &(dyn Error + 'static)) -> String {
     match error.downcast_ref::<io::Error>() {
         Some(error) => system(error),
         None => chisme_terminal::with_causes(error),
@@ -110,9 +101,9 @@ mod tests {
         let made = std::process::Command::new("mkfifo").arg(&path).status();
         assert!(made.expect("mkfifo starts").success());
         // A child of the shell keeps the pipe open for as long as it lives.
-        let check = Check::Command(format!("sleep 100 >{} | cat", path.display()));
+        let command = format!("sleep 100 >{} | cat", path.display());
         let mut pipe = tokio::select! {
-            ended = check.run(Verification::Skip) => panic!("{ended:?}"),
+            ended = run_command(&command) => panic!("{ended:?}"),
             opened = tokio::fs::File::open(&path) => opened.expect("the child has started"),
         };
         let closed = timeout(Duration::from_secs(60), pipe.read(&mut [0; 1])).await;

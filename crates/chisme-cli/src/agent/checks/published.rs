@@ -8,16 +8,22 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use chisme::{Cluster, Instance, Service};
 use chisme_terminal::system;
 
-use super::probe::Outcome;
-use super::tcp::{connect, is_resource_exhaustion};
+use super::http;
+use super::tcp::{Dialer, Failure, is_resource_exhaustion};
+use crate::agent::desired::record::has_own_address;
 use crate::api::health_check::Check;
 
 /// The port of a service, at the addresses that this node publishes for it.
 pub(crate) struct PublishedPort {
     cluster: Cluster,
     service: Service,
-    /// The last result, and the addresses for which it holds.
-    verified: Option<(Vec<IpAddr>, Outcome)>,
+    verified: Option<Verified>,
+}
+
+/// A successful test of the published addresses.
+pub(super) struct Verified {
+    tested: Vec<IpAddr>,
+    address: Option<IpAddr>,
 }
 
 impl PublishedPort {
@@ -25,33 +31,35 @@ impl PublishedPort {
         Self { cluster, service, verified: None }
     }
 
-    /// Follows up on the result of a check. If that has reached the service's own port on loopback, it says nothing of the
-    /// published addresses. They are tried once for as long as the check passes, to keep the log of the service short.
+    pub(super) const fn take_verified(&mut self) -> Option<Verified> {
+        self.verified.take()
+    }
+
+    /// Follows up on a check that has passed, and returns what [`connect`](Self::connect) does.
+    ///
+    /// A check of the service's own port on loopback says nothing about the published addresses.
+    /// They are tested once for as long as the check passes, to keep the service's log short.
     pub(super) async fn confirm(
         &mut self,
         check: &Check,
-        result: Result<Outcome, String>,
-    ) -> Result<Outcome, String> {
-        if !matches!(result, Ok(Outcome::Works(_))) {
-            self.verified = None;
-            return result;
+        earlier: Option<Verified>,
+        dialer: &Dialer,
+    ) -> Result<Option<IpAddr>, Failure> {
+        if has_own_address(&self.service) || loopback_port(check) != Some(self.service.port) {
+            return Ok(None);
         }
-        if self.has_own_address() || loopback_port(check) != Some(self.service.port) {
-            return result;
-        }
-        let ips = self.instance().ips();
-        if let Some((known, outcome)) = &self.verified
-            && *known == ips
-        {
-            return Ok(*outcome);
-        }
-        let outcome = self.connect().await?;
-        self.verified = Some((ips, outcome)).filter(|_| outcome != Outcome::Unknown);
-        Ok(outcome)
+        let tested = self.instance().ips();
+        let address = match earlier {
+            Some(earlier) if earlier.tested == tested => earlier.address,
+            _ => self.connect(dialer).await?,
+        };
+        self.verified = Some(Verified { tested, address });
+        Ok(address)
     }
 
-    /// Connects to each published address. If only one family answers, the outcome restricts the service to it.
-    pub(super) async fn connect(&self) -> Result<Outcome, String> {
+    /// Connects to each published address. If only one family answers, returns the address that
+    /// restricts the service to that family.
+    pub(super) async fn connect(&self, dialer: &Dialer) -> Result<Option<IpAddr>, Failure> {
         let instance = self.instance();
         let mut servers: Vec<String> = instance.addrs().map(|addr| addr.to_string()).collect();
         if servers.is_empty() {
@@ -60,44 +68,39 @@ impl PublishedPort {
         let mut open = Vec::new();
         let mut failure = None;
         for server in servers {
-            match connect(server.clone()).await {
+            match dialer.connect(&server).await {
                 Ok(stream) => open.extend(stream.peer_addr()),
                 Err(error) if is_resource_exhaustion(&error) && open.is_empty() => {
-                    return Ok(Outcome::Unknown);
+                    return Err(error.into());
                 }
                 Err(error) => _ = failure.get_or_insert(format!("{server}: {}", system(&error))),
             }
         }
         match (open.first(), failure) {
-            (Some(_), None) => Ok(Outcome::Works(None)),
-            (Some(SocketAddr::V4(_)), Some(_)) => {
-                Ok(Outcome::Works(Some(Ipv4Addr::UNSPECIFIED.into())))
-            }
-            (Some(SocketAddr::V6(_)), Some(_)) => {
-                Ok(Outcome::Works(Some(Ipv6Addr::UNSPECIFIED.into())))
-            }
-            (None, Some(failure)) => self.try_loopback(&instance, failure).await,
-            (None, None) => Err("the service has no port".to_owned()),
+            (Some(_), None) => Ok(None),
+            (Some(SocketAddr::V4(_)), Some(_)) => Ok(Some(Ipv4Addr::UNSPECIFIED.into())),
+            (Some(SocketAddr::V6(_)), Some(_)) => Ok(Some(Ipv6Addr::UNSPECIFIED.into())),
+            (None, Some(failure)) => self.try_loopback(&instance, failure, dialer).await,
+            (None, None) => Err("the service has no port".into()),
         }
     }
 
     /// No published address answers. Loopback serves only a node that is on loopback itself.
-    async fn try_loopback(&self, instance: &Instance, failure: String) -> Result<Outcome, String> {
+    async fn try_loopback(
+        &self,
+        instance: &Instance,
+        failure: String,
+        dialer: &Dialer,
+    ) -> Result<Option<IpAddr>, Failure> {
         let loopback = SocketAddr::from((Ipv4Addr::LOCALHOST, self.service.port));
-        if self.has_own_address() || connect(loopback.to_string()).await.is_err() {
-            return Err(failure);
+        if has_own_address(&self.service) || dialer.connect(&loopback.to_string()).await.is_err() {
+            return Err(failure.into());
         }
         if instance.ips().iter().all(IpAddr::is_loopback) {
-            return Ok(Outcome::Works(Some(loopback.ip())));
+            return Ok(Some(loopback.ip()));
         }
-        Err(format!(
-            "listens on {loopback} only, which other hosts cannot reach: listen on 0.0.0.0"
-        ))
-    }
-
-    fn has_own_address(&self) -> bool {
-        let address = &self.service.address;
-        !address.is_empty() && !address.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())
+        let hint = "which other hosts cannot reach: listen on 0.0.0.0";
+        Err(format!("listens on {loopback} only, {hint}").into())
     }
 
     fn instance(&self) -> Instance {
@@ -108,10 +111,7 @@ impl PublishedPort {
 /// Returns the port of a check that connects to loopback.
 fn loopback_port(check: &Check) -> Option<u16> {
     let server = match check {
-        Check::Http(uri) => {
-            let default_port = if uri.scheme_str() == Some("https") { 443 } else { 80 };
-            format!("{}:{}", uri.host()?, uri.port_u16().unwrap_or(default_port))
-        }
+        Check::Http(uri) => http::server(uri),
         Check::Tcp(server) | Check::Grpc { server, .. } => server.clone(),
         Check::Port | Check::Command(_) => return None,
     };

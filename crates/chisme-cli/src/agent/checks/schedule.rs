@@ -1,70 +1,77 @@
 //! Repeats a health check at its interval, and applies the `rise` and `fall` thresholds.
 
-use std::net::IpAddr;
 use std::time::Duration;
 
-use tokio::time::MissedTickBehavior;
+use humantime::format_duration;
+use tokio::time::{Instant, MissedTickBehavior};
 
-use super::probe::Outcome;
+use super::probe;
 use super::published::PublishedPort;
-use super::tls::Verification;
+use super::tcp::{Dialer, is_resource_exhaustion};
+use crate::agent::desired::check::{CheckResult, Health};
 use crate::agent::timeout::within;
-use crate::api::health_check::{Check, CheckPlan};
+use crate::api::health_check::CheckPlan;
 
 /// The limits of [`CheckPlan::interval`].
 const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(24 * 3600);
 
-/// The maximum length of the reason for a failure, in characters. It travels to all members.
-const MAX_REASON_CHARS: usize = 120;
+/// The maximum length of the output of a probe, in characters.
+const MAX_OUTPUT_CHARS: usize = 256;
+
+/// How long a check keeps its result while the agent lacks the descriptors or processes to run it.
+/// A short flood of clients must not take services out, but nobody knows whether they still work.
+const MAX_UNCHECKED_TIME: Duration = Duration::from_secs(30);
 
 /// The timeout of a check without one of its own.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What the checks have found: why the service fails, or that it works, perhaps only at this address.
-pub(crate) type Verdict = Result<Option<IpAddr>, String>;
-
-/// Repeats a check for ever. Calls `changed` when `rise` checks in a row have succeeded or `fall` have failed, if that
-/// differs from what it was told last. With `port`, the service must also listen where it is published.
+/// Repeats a check for ever. Once `rise` runs in a row have succeeded or `fall` have failed, calls
+/// `changed` with each result that differs from the last one.
+///
+/// With `port`, the service must also listen where it is published.
 pub(crate) async fn repeat(
     plan: CheckPlan,
+    dialer: Dialer,
     mut port: Option<PublishedPort>,
-    mut changed: impl AsyncFnMut(Verdict),
+    mut changed: impl AsyncFnMut(CheckResult),
 ) {
     let interval = plan.interval.clamp(MIN_CHECK_INTERVAL, MAX_CHECK_INTERVAL);
     let timeout = plan.timeout.unwrap_or(DEFAULT_TIMEOUT.min(interval / 2)).min(MAX_CHECK_INTERVAL);
     let mut begin = tokio::time::interval(interval - timeout.min(interval / 2));
     begin.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut streak = Streak::default();
-    let mut published = None;
+    let mut reported = None;
+    let mut unchecked_since = None;
     loop {
         begin.tick().await;
-        let verdict = match within(timeout, run(&plan, port.as_mut())).await {
-            Some(Ok(Outcome::Unknown)) => continue,
-            Some(Ok(Outcome::Works(address))) => Ok(address),
-            Some(Err(reason)) => Err(reason.chars().take(MAX_REASON_CHARS).collect()),
-            None => Err(format!("no response within {}", humantime::format_duration(timeout))),
+        let outcome = within(timeout, probe::run(&plan, &dialer, port.as_mut())).await;
+        let result = match outcome {
+            Some(Err(error)) if is_resource_exhaustion(&*error) => {
+                if unchecked_since.get_or_insert_with(Instant::now).elapsed() < MAX_UNCHECKED_TIME {
+                    continue;
+                }
+                critical(&format!("the agent cannot run the check: {}", probe::reason(&*error)))
+            }
+            outcome => {
+                unchecked_since = None;
+                match outcome {
+                    Some(Ok(result)) => result,
+                    Some(Err(error)) => critical(&probe::reason(&*error)),
+                    None => critical(&format!("no response within {}", format_duration(timeout))),
+                }
+            }
         };
-        let has_changed = streak.add(verdict.is_ok(), &plan);
-        // The reason of a failure may change, and so may the address at which the service works.
-        let has_news =
-            streak.known == Some(verdict.is_ok()) && published.as_ref() != Some(&verdict);
-        if has_changed || has_news {
-            published = Some(verdict.clone());
-            changed(verdict).await;
+        if streak.add(result.health, &plan) && reported.as_ref() != Some(&result) {
+            reported = Some(result.clone());
+            changed(result).await;
         }
     }
 }
 
-async fn run(plan: &CheckPlan, port: Option<&mut PublishedPort>) -> Result<Outcome, String> {
-    let verification =
-        if plan.tls_skip_verify { Verification::Skip } else { Verification::SystemRoots };
-    match (&plan.target, port) {
-        (Check::Port, Some(port)) => port.connect().await,
-        (check, Some(port)) => port.confirm(check, check.run(verification).await).await,
-        (check, None) => check.run(verification).await,
-    }
+fn critical(reason: &str) -> CheckResult {
+    CheckResult::new(Health::Critical, reason.chars().take(MAX_OUTPUT_CHARS).collect::<String>())
 }
 
 /// The latest results with the same outcome.
@@ -77,26 +84,31 @@ struct Streak {
 }
 
 impl Streak {
-    /// Adds a result. Returns whether this changes what is known about the service.
-    fn add(&mut self, works: bool, plan: &CheckPlan) -> bool {
+    /// Adds a result, of which a warning counts as a success. Returns whether the result holds, as
+    /// `rise` and `fall` define it.
+    fn add(&mut self, health: Health, plan: &CheckPlan) -> bool {
+        let works = health != Health::Critical;
         self.count = if self.works == Some(works) { self.count.saturating_add(1) } else { 1 };
         self.works = Some(works);
         let needed = if works { plan.rise } else { plan.fall };
-        if self.known == self.works || self.count < u32::from(needed.get()) {
-            return false;
+        if self.count >= u32::from(needed.get()) {
+            self.known = self.works;
         }
-        self.known = self.works;
-        true
+        self.known == self.works
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Instant;
-
+    use chisme::seed::{Resolver, ResolverSettings};
     use tokio::time::timeout;
 
     use super::*;
+    use crate::api::health_check::Check;
+
+    fn dialer() -> Dialer {
+        Dialer::new(Resolver::new(ResolverSettings::default()))
+    }
 
     #[test]
     fn rise_and_fall_count_checks_in_a_row() {
@@ -105,10 +117,10 @@ mod tests {
         let mut streak = Streak::default();
         let mut changes = String::new();
         for result in "--+---+-++--+-++---".chars() {
-            let is_change = streak.add(result == '+', &plan);
-            changes.push(if is_change { result } else { '.' });
+            let health = if result == '+' { Health::Passing } else { Health::Critical };
+            changes.push(if streak.add(health, &plan) { result } else { '.' });
         }
-        assert_eq!(changes, ".....-...+........-");
+        assert_eq!(changes, ".....-.-.+..+.++..-");
     }
 
     #[tokio::test]
@@ -124,7 +136,7 @@ mod tests {
             }
         };
         tokio::select! {
-            () = repeat(plan, None, async |_| ()) => {}
+            () = repeat(plan, dialer(), None, async |_| ()) => {}
             () = four_checks => {}
         }
         assert!(started.elapsed() >= Duration::from_millis(600), "{:?}", started.elapsed());
@@ -137,13 +149,14 @@ mod tests {
         let mut plan = CheckPlan::from(Check::Command(command));
         plan.timeout = Some(Duration::from_millis(1_500));
         let (tell, mut told) = tokio::sync::mpsc::unbounded_channel();
-        let watched = repeat(plan, None, async |result| tell.send(result).expect("it is open"));
+        let watched =
+            repeat(plan, dialer(), None, async |result| tell.send(result).expect("it is open"));
         let expected = async {
             // On a busy machine, the first commands may not start in time.
-            while told.recv().await != Some(Ok(None)) {}
+            while told.recv().await != Some(CheckResult::new(Health::Passing, "")) {}
             works.close().expect("removed");
             let failed = timeout(Duration::from_secs(60), told.recv()).await;
-            assert_eq!(failed, Ok(Some(Err("no response within 1s 500ms".to_owned()))));
+            assert_eq!(failed, Ok(Some(critical("no response within 1s 500ms"))));
         };
         tokio::select! {
             () = watched => {}

@@ -2,11 +2,71 @@
 
 use std::error::Error;
 use std::io;
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 
-use chisme::in_background;
+use chisme::seed::Resolver;
 use rustix::io::Errno;
 use tokio::net::TcpStream;
+use tokio::sync::Semaphore;
+
+/// The maximum number of DNS lookups that run at once. During an outage, each holds several sockets
+/// for seconds.
+const MAX_LOOKUPS: usize = 32;
+
+pub(super) type Failure = Box<dyn Error + Send + Sync>;
+
+/// Opens the connections of all health checks. Clones share the limit of lookups.
+#[derive(Clone, Debug)]
+pub(crate) struct Dialer {
+    resolver: Resolver,
+    lookups: Arc<Semaphore>,
+}
+
+impl Dialer {
+    pub(crate) fn new(resolver: Resolver) -> Self {
+        Self { resolver, lookups: Arc::new(Semaphore::new(MAX_LOOKUPS)) }
+    }
+
+    /// Connects to `HOST:PORT`, trying each address of the host in turn.
+    pub(super) async fn connect(&self, server: &str) -> io::Result<TcpStream> {
+        let mut failure: Option<io::Error> = None;
+        for addr in self.resolve(server).await? {
+            match TcpStream::connect(addr).await {
+                Ok(stream) => return Ok(stream),
+                // If the agent cannot use one family, the error of the other one tells more.
+                Err(error)
+                    if failure.as_ref().is_none_or(|first| is_resource_exhaustion(first)) =>
+                {
+                    failure = Some(error);
+                }
+                Err(_) => {}
+            }
+        }
+        Err(failure.unwrap_or_else(|| io::ErrorKind::NotFound.into()))
+    }
+
+    async fn resolve(&self, server: &str) -> io::Result<Vec<SocketAddr>> {
+        if let Ok(addr) = server.parse() {
+            return Ok(vec![addr]);
+        }
+        let (host, port) = server.rsplit_once(':').ok_or(io::ErrorKind::InvalidInput)?;
+        let port = port.parse().map_err(|_| io::ErrorKind::InvalidInput)?;
+        let ips = self.addresses(host).await?;
+        Ok(ips.into_iter().map(|ip| SocketAddr::new(ip, port)).collect())
+    }
+
+    async fn addresses(&self, host: &str) -> io::Result<Vec<IpAddr>> {
+        // These names must keep working while DNS is down, and other checks wait for it.
+        let local = Resolver::local_addresses(host);
+        if !local.is_empty() {
+            return Ok(local);
+        }
+        let _lookup = self.lookups.acquire().await.expect("the semaphore is never closed");
+        let found = self.resolver.addresses(host).await;
+        found.map_err(|error| io::Error::other(format!("cannot resolve {host}: {error}")))
+    }
+}
 
 /// Returns whether the agent has no process, file, memory or port left. That says nothing of the service.
 pub(super) fn is_resource_exhaustion(error: &(dyn Error + 'static)) -> bool {
@@ -21,27 +81,4 @@ pub(super) fn is_resource_exhaustion(error: &(dyn Error + 'static)) -> bool {
         cause = error.source();
     }
     false
-}
-
-pub(super) type Failure = Box<dyn Error + Send + Sync>;
-
-/// Connects to `HOST:PORT`.
-pub(super) async fn connect(server: String) -> io::Result<TcpStream> {
-    let addrs = match server.parse::<SocketAddr>() {
-        Ok(addr) => vec![addr],
-        // tokio would panic if the system can start no thread.
-        Err(_) => in_background(move || server.to_socket_addrs().map(Vec::from_iter)).await?,
-    };
-    let mut failure = io::Error::from(io::ErrorKind::NotFound);
-    let mut is_first = true;
-    for addr in addrs {
-        match TcpStream::connect(addr).await {
-            Ok(stream) => return Ok(stream),
-            // If the agent cannot use one family, the error of the other one tells more.
-            Err(error) if is_first || is_resource_exhaustion(&failure) => failure = error,
-            Err(_) => {}
-        }
-        is_first = false;
-    }
-    Err(failure)
 }

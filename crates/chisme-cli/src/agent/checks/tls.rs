@@ -48,12 +48,15 @@ pub(super) async fn handshake(
     Ok(connector.connect(name, stream).await?)
 }
 
-#[expect(deprecated, reason = "ring lacks post-quantum key exchange, and a check sends no secret")]
+#[expect(
+    deprecated,
+    reason = "ring lacks post-quantum key exchange, which a health check can do without"
+)]
 fn provider() -> CryptoProvider {
     ring::default_provider()
 }
 
-/// A check sends no secret, so a user may do without the identity of the server.
+/// Accepts any server, for `tls_skip_verify`.
 #[derive(Debug)]
 struct AnyCertificate;
 

@@ -66,7 +66,7 @@ pub(crate) async fn run(args: &RunArgs, target: &Target) -> anyhow::Result<ExitC
 /// Returns the id of the service and its offer, if there is one.
 fn offer(args: &RunArgs) -> anyhow::Result<Option<(String, Offer)>> {
     let Some((name, port)) = &args.service else {
-        if args.check.plan().is_some() {
+        if !args.check.plans().is_empty() {
             return Err(
                 UsageError::new("--check needs --service: a leader has no health check").into()
             );
@@ -75,8 +75,11 @@ fn offer(args: &RunArgs) -> anyhow::Result<Option<(String, Offer)>> {
     };
     let service = args.instance.service(name, *port)?;
     validate(&service)?;
-    let check = args.check.plan().unwrap_or_else(|| CheckPlan::from(Check::Port));
-    let offer = Offer { ttl: Some(LEASE_TTL), check: Some(check), ..Offer::of(&service) };
+    let mut checks = args.check.plans();
+    if checks.is_empty() {
+        checks.push(CheckPlan::from(Check::Port));
+    }
+    let offer = Offer { ttl: Some(LEASE_TTL), checks, ..Offer::of(&service) };
     Ok(Some((service.id, offer)))
 }
 

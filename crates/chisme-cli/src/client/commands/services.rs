@@ -36,7 +36,7 @@ pub(crate) async fn register(args: &RegisterArgs, target: &Target) -> anyhow::Re
     let service = service.status(args.status).weight(args.weight);
     validate(&service)?;
     let ttl = if args.hold { Some(LEASE_TTL) } else { None };
-    let offer = Offer { ttl, check: args.check.plan(), ..Offer::of(&service) };
+    let offer = Offer { ttl, checks: args.check.plans(), ..Offer::of(&service) };
     let registration = Registration::new(&service.id, &offer, target);
     let registered = registration.renew().await?;
     if args.hold {

@@ -114,9 +114,9 @@ impl InstanceArgs {
 pub(crate) struct CheckArgs {
     /// Health check that the agent runs: http(s)://HOST:PORT/PATH, tcp://HOST:PORT,
     /// grpc://HOST:PORT[/SERVICE], exec:COMMAND, or `port` for the published address. The instance
-    /// is excluded from discovery while the check fails.
+    /// is excluded from discovery while a check fails (repeatable).
     #[arg(long, value_name = "CHECK")]
-    check: Option<Check>,
+    check: Vec<Check>,
     /// Time within which the health check detects a failed service, even if the service hangs.
     #[arg(long, value_name = "TIME", default_value = "2s", requires = "check")]
     #[arg(value_parser = values::duration)]
@@ -137,15 +137,19 @@ pub(crate) struct CheckArgs {
 }
 
 impl CheckArgs {
-    /// Returns the check, if the user wants one.
-    pub(crate) fn plan(&self) -> Option<CheckPlan> {
-        Some(CheckPlan {
-            target: self.check.clone()?,
-            interval: self.interval,
-            timeout: self.check_timeout,
-            tls_skip_verify: self.tls_skip_verify,
-            rise: self.rise,
-            fall: self.fall,
-        })
+    /// Returns the checks that the user wants.
+    pub(crate) fn plans(&self) -> Vec<CheckPlan> {
+        let mut plans = Vec::new();
+        for target in &self.check {
+            plans.push(CheckPlan {
+                interval: self.interval,
+                timeout: self.check_timeout,
+                tls_skip_verify: self.tls_skip_verify,
+                rise: self.rise,
+                fall: self.fall,
+                ..CheckPlan::from(target.clone())
+            });
+        }
+        plans
     }
 }

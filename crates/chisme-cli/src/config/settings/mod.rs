@@ -14,7 +14,7 @@ use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use chisme::{NodeName, Record};
+use chisme::NodeName;
 use chisme_proto::MAX_SEEDS;
 use chisme_terminal::UsageError;
 use clap::{ArgMatches, FromArgMatches};
@@ -49,10 +49,8 @@ pub(crate) struct Settings {
     pub(crate) advertise: Vec<SocketAddr>,
     /// The seeds. Empty if the user wants none.
     pub(crate) seeds: Vec<String>,
-    /// The tags and services of the configuration file.
-    pub(crate) record: Record,
-    /// Its services that have a health check. They are not in `record`.
-    pub(crate) checked: BTreeMap<String, Offer>,
+    /// The services of the configuration file, by id.
+    pub(crate) services: BTreeMap<String, Offer>,
 }
 
 impl Settings {
@@ -84,15 +82,14 @@ impl Settings {
         let advertise = advertised(&args.advertise).map_err(|problem| {
             UsageError::new(format!("{}: {problem}", sources.origin("advertise")))
         })?;
-        let (record, checked) = record::record(&sources.file)?;
+        let services = record::services(&sources.file)?;
         Ok(Self {
             name: node_name(&args, &sources)?,
             cookie: cookie_sources(&args, &sources)?,
             bind: bind_addresses(&args, &sources)?,
             advertise,
             seeds: seeds(&args, &sources)?,
-            record,
-            checked,
+            services,
             matches,
             sources,
             args,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use axum::Json;
-use axum::extract::{Path, Query};
+use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use chisme::Instance;
@@ -11,16 +11,19 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::check_status::CheckStatus;
-use super::checks::{CheckError, OtherChecks};
-use super::definition::{CheckDefinition, CheckUpdate, ServiceDefinition, parse};
+use super::definition::{
+    ANY_IPV4, CheckDefinition, CheckUpdate, ServiceDefinition, parse, shorten,
+};
 use super::parameters::ConsulQuery;
-use super::rows::{AgentConfig, AgentSelf, MemberRow, ServiceRow};
-use super::state::ConsulState;
+use super::rows::{AgentConfig, AgentSelf, CheckRow, MemberRow, ServiceRow};
+use crate::agent::desired::change::{Change, OtherChecks, Scope};
+use crate::agent::desired::check::CheckResult;
+use crate::agent::desired::record::Detail;
 use crate::agent::state::AgentState;
-use crate::http::errors::{problem, service_changed};
+use crate::http::errors::problem;
+use crate::http::handler_state::HandlerState;
 use crate::http::json_body::JsonBody;
 use crate::http::json_list::list;
-use crate::process::panics::{self, Panicked};
 
 /// Clients choose features and expected status codes by this number.
 const CONSUL_VERSION: &str = "1.22.0";
@@ -52,7 +55,7 @@ pub(crate) struct Note {
     get, path = "/v1/agent/self",
     responses((status = 200, description = "The agent", body = AgentSelf)),
 ))]
-pub(crate) async fn itself(shared: ConsulState) -> Json<AgentSelf> {
+pub(crate) async fn itself(State(shared): State<HandlerState>) -> Json<AgentSelf> {
     let agent = &shared.agent;
     let snapshot = agent.cluster.snapshot();
     let local = snapshot.local();
@@ -63,17 +66,17 @@ pub(crate) async fn itself(shared: ConsulState) -> Json<AgentSelf> {
             version: CONSUL_VERSION,
         },
         member: MemberRow::new(local, &agent.cluster_name),
-        meta: local.record.tags.clone(),
+        meta: agent.registry.state().tags().clone(),
         stats: [("consul", [("leader_addr", leader_address(agent))].into())].into(),
     })
 }
 
 /// Clients ask for the leader to learn whether Consul can answer. Here each agent that is ready answers for itself.
-pub(crate) async fn leader(shared: ConsulState) -> Json<String> {
+pub(crate) async fn leader(State(shared): State<HandlerState>) -> Json<String> {
     Json(leader_address(&shared.agent))
 }
 
-pub(crate) async fn peers(shared: ConsulState) -> Json<Vec<String>> {
+pub(crate) async fn peers(State(shared): State<HandlerState>) -> Json<Vec<String>> {
     let leader = leader_address(&shared.agent);
     Json(if leader.is_empty() { Vec::new() } else { vec![leader] })
 }
@@ -84,7 +87,7 @@ fn leader_address(agent: &AgentState) -> String {
 }
 
 pub(crate) async fn members(
-    shared: ConsulState,
+    State(shared): State<HandlerState>,
     Query(pool): Query<Pool>,
     _: ConsulQuery,
 ) -> Response {
@@ -99,11 +102,14 @@ pub(crate) async fn members(
     })
 }
 
-pub(crate) async fn services(shared: ConsulState, _: ConsulQuery) -> Response {
+pub(crate) async fn services(State(shared): State<HandlerState>, _: ConsulQuery) -> Response {
     Json(own_services(&shared.agent)).into_response()
 }
 
-pub(crate) async fn service(shared: ConsulState, Path(id): Path<String>) -> Response {
+pub(crate) async fn service(
+    State(shared): State<HandlerState>,
+    Path(id): Path<String>,
+) -> Response {
     match own_services(&shared.agent).remove(&id) {
         Some(row) => Json(row).into_response(),
         None => problem(StatusCode::NOT_FOUND, format!("this agent has no service {id:?}")),
@@ -114,57 +120,63 @@ fn own_services(agent: &AgentState) -> BTreeMap<String, ServiceRow> {
     let snapshot = agent.cluster.snapshot();
     let member = snapshot.local();
     let mut rows = BTreeMap::new();
-    for (id, service) in &member.record.services {
-        let instance = Instance { member: member.clone(), service: service.clone() };
-        rows.insert(id.clone(), ServiceRow::new(&instance));
+    for (id, service) in agent.registry.state().record(Detail::Full).services {
+        let instance = Instance { member: member.clone(), service };
+        rows.insert(id, ServiceRow::new(&instance));
     }
     rows
 }
 
-pub(crate) async fn checks(shared: ConsulState, _: ConsulQuery) -> Response {
-    let rows = shared.consul_checks.rows();
+pub(crate) async fn checks(State(shared): State<HandlerState>, _: ConsulQuery) -> Response {
+    let rows = CheckRow::registered(&shared.agent);
     let by_id: BTreeMap<_, _> = rows.iter().map(|row| (&row.check_id, row)).collect();
     Json(by_id).into_response()
 }
 
 pub(crate) async fn register_service(
-    shared: ConsulState,
+    State(shared): State<HandlerState>,
     Query(query): Query<BTreeMap<String, String>>,
     JsonBody(body): JsonBody<Value>,
 ) -> Response {
     let replaces = query.get("replace-existing-checks").is_some_and(|value| value != "false");
     let others = if replaces { OtherChecks::Remove } else { OtherChecks::Keep };
-    match parse(body).and_then(ServiceDefinition::translate) {
-        Ok((service, checks)) => {
-            complete(
-                async move { shared.consul_checks.register_service(service, checks, others).await },
-            )
-            .await
-        }
-        Err(error) => problem(StatusCode::BAD_REQUEST, error),
+    let (mut service, checks) = match parse(body).and_then(ServiceDefinition::translate) {
+        Ok(translated) => translated,
+        Err(error) => return problem(StatusCode::BAD_REQUEST, error),
+    };
+    let has_ipv4 = shared.agent.cluster.snapshot().local().endpoints.v4.is_some();
+    if service.address == ANY_IPV4 && !has_ipv4 {
+        service.address.clear();
     }
+    apply(&shared, Change::RegisterWithChecks { service, checks, others }).await
 }
 
-pub(crate) async fn deregister_service(shared: ConsulState, Path(id): Path<String>) -> Response {
-    complete(async move { shared.consul_checks.deregister_service(&id).await }).await
+pub(crate) async fn deregister_service(
+    State(shared): State<HandlerState>,
+    Path(id): Path<String>,
+) -> Response {
+    apply(&shared, Change::Deregister { id, owner: None }).await
 }
 
 pub(crate) async fn register_check(
-    shared: ConsulState,
+    State(shared): State<HandlerState>,
     JsonBody(body): JsonBody<Value>,
 ) -> Response {
     match parse(body).and_then(CheckDefinition::translate) {
-        Ok(check) => complete(async move { shared.consul_checks.register(check).await }).await,
+        Ok((scope, check)) => apply(&shared, Change::PutCheck(scope, check)).await,
         Err(error) => problem(StatusCode::BAD_REQUEST, error),
     }
 }
 
-pub(crate) async fn deregister_check(shared: ConsulState, Path(id): Path<String>) -> Response {
-    complete(async move { shared.consul_checks.deregister(&id).await }).await
+pub(crate) async fn deregister_check(
+    State(shared): State<HandlerState>,
+    Path(id): Path<String>,
+) -> Response {
+    apply(&shared, Change::RemoveCheck(id)).await
 }
 
 pub(crate) async fn pass_check(
-    shared: ConsulState,
+    State(shared): State<HandlerState>,
     Path(id): Path<String>,
     Query(query): Query<Note>,
 ) -> Response {
@@ -172,7 +184,7 @@ pub(crate) async fn pass_check(
 }
 
 pub(crate) async fn warn_check(
-    shared: ConsulState,
+    State(shared): State<HandlerState>,
     Path(id): Path<String>,
     Query(query): Query<Note>,
 ) -> Response {
@@ -180,7 +192,7 @@ pub(crate) async fn warn_check(
 }
 
 pub(crate) async fn fail_check(
-    shared: ConsulState,
+    State(shared): State<HandlerState>,
     Path(id): Path<String>,
     Query(query): Query<Note>,
 ) -> Response {
@@ -188,7 +200,7 @@ pub(crate) async fn fail_check(
 }
 
 pub(crate) async fn update_check(
-    shared: ConsulState,
+    State(shared): State<HandlerState>,
     Path(id): Path<String>,
     JsonBody(body): JsonBody<Value>,
 ) -> Response {
@@ -198,42 +210,36 @@ pub(crate) async fn update_check(
     }
 }
 
-async fn update(shared: ConsulState, id: String, change: CheckUpdate) -> Response {
-    let checks = shared.consul_checks;
-    complete(async move { checks.update_ttl(&id, change.status, &change.output).await }).await
+async fn update(shared: HandlerState, id: String, update: CheckUpdate) -> Response {
+    let result = CheckResult::new(update.status.into(), shorten(&update.output));
+    apply(&shared, Change::UpdateTtl { id, result }).await
 }
 
-pub(crate) async fn node_maintenance(state: ConsulState, query: Query<Maintenance>) -> Response {
-    service_maintenance(state, Path(String::new()), query).await
+pub(crate) async fn node_maintenance(
+    State(shared): State<HandlerState>,
+    Query(query): Query<Maintenance>,
+) -> Response {
+    set_maintenance(&shared, Scope::Node, query).await
 }
 
 pub(crate) async fn service_maintenance(
-    shared: ConsulState,
+    State(shared): State<HandlerState>,
     Path(id): Path<String>,
     Query(query): Query<Maintenance>,
 ) -> Response {
-    let reason = match query.enable.to_ascii_lowercase().as_str() {
-        "true" | "1" => Some(query.reason),
-        "false" | "0" => None,
-        _ => return problem(StatusCode::BAD_REQUEST, "expected enable=true or enable=false"),
-    };
-    complete(async move { shared.consul_checks.set_maintenance(&id, reason.as_deref()).await })
-        .await
+    set_maintenance(&shared, Scope::Service(id), query).await
 }
 
-/// Makes a change to its end, even if the client is gone before. As in Consul, a success has no body.
-async fn complete(
-    change: impl Future<Output = Result<(), CheckError>> + Send + 'static,
-) -> Response {
-    let Ok(Ok(result)) = tokio::spawn(panics::isolate_async(change)).await else {
-        return Panicked.into_response();
+async fn set_maintenance(shared: &HandlerState, scope: Scope, query: Maintenance) -> Response {
+    let change = match query.enable.to_ascii_lowercase().as_str() {
+        "true" | "1" => Change::StartMaintenance { scope, reason: shorten(&query.reason) },
+        "false" | "0" => Change::EndMaintenance(scope),
+        _ => return problem(StatusCode::BAD_REQUEST, "expected enable=true or enable=false"),
     };
-    match result {
-        Ok(()) => StatusCode::OK.into_response(),
-        Err(CheckError::Service(error)) => service_changed(Err(error)),
-        Err(error @ (CheckError::Unknown(_) | CheckError::NoService(_))) => {
-            problem(StatusCode::NOT_FOUND, error.to_string())
-        }
-        Err(error) => problem(StatusCode::BAD_REQUEST, error.to_string()),
-    }
+    apply(shared, change).await
+}
+
+/// As in Consul, a success has no body.
+async fn apply(shared: &HandlerState, change: Change) -> Response {
+    shared.agent.registry.apply(change).await.into_response()
 }

@@ -2,11 +2,16 @@
 
 use serde::{Deserialize, Serialize};
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+use crate::agent::desired::check::Health;
+
+/// From best to worst.
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum CheckStatus {
     Passing,
-    /// The service keeps running.
+    /// The instance stays in DNS, and is left out of `?passing`.
     Warning,
     /// A new check starts here, as in Consul.
     #[default]
@@ -16,5 +21,25 @@ pub(super) enum CheckStatus {
 impl CheckStatus {
     pub(super) fn parse(text: &str) -> Option<Self> {
         serde_json::from_value(text.into()).ok()
+    }
+}
+
+impl From<Health> for CheckStatus {
+    fn from(health: Health) -> Self {
+        match health {
+            Health::Passing | Health::Presumed => Self::Passing,
+            Health::Warning => Self::Warning,
+            Health::Starting | Health::Critical => Self::Critical,
+        }
+    }
+}
+
+impl From<CheckStatus> for Health {
+    fn from(status: CheckStatus) -> Self {
+        match status {
+            CheckStatus::Passing => Self::Passing,
+            CheckStatus::Warning => Self::Warning,
+            CheckStatus::Critical => Self::Critical,
+        }
     }
 }

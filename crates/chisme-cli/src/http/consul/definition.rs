@@ -7,14 +7,16 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chisme::Service;
-use chisme::json::parse_duration;
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::check_status::CheckStatus;
+use crate::agent::desired::change::{NewCheck, Scope};
+use crate::agent::desired::check::{self, CheckKind};
 use crate::api::duration;
 use crate::api::health_check::{Check, CheckPlan};
+use crate::api::http_request::{Body, Headers, HttpMethod};
 
 /// Fields of a service that only Consul has travel in the metadata, under keys with this prefix.
 pub(super) const EXTRA_PREFIX: &str = "consul.";
@@ -83,7 +85,11 @@ pub(super) struct CheckDefinition {
     rise: u16,
     #[serde(rename = "failuresbeforecritical")]
     fall: u16,
-    method: String,
+    method: Option<HttpMethod>,
+    header: Headers,
+    body: Option<Body>,
+    #[serde(rename = "disableredirects")]
+    disable_redirects: bool,
     #[serde(flatten)]
     others: BTreeMap<String, Value>,
 }
@@ -94,31 +100,6 @@ pub(super) struct CheckUpdate {
     pub(super) status: CheckStatus,
     #[serde(default)]
     pub(super) output: String,
-}
-
-/// A check as the agent runs and saves it.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct RegisteredCheck {
-    pub(super) id: String,
-    pub(super) name: String,
-    pub(super) notes: String,
-    /// Empty for a check of the whole node.
-    pub(super) service_id: String,
-    pub(super) kind: CheckKind,
-    /// The agent deregisters the service if the check is critical for this time.
-    #[serde(with = "duration::optional")]
-    pub(super) deregister_after: Option<Duration>,
-    pub(super) status: CheckStatus,
-    pub(super) output: String,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum CheckKind {
-    /// The client reports the status, at least once in this time.
-    Ttl(#[serde(with = "duration")] Duration),
-    Probe(CheckPlan),
-    /// Critical until it is deregistered.
-    Maintenance,
 }
 
 /// Parses a request body.
@@ -141,7 +122,7 @@ fn normalize(value: Value) -> Value {
             continue;
         }
         // The keys of these belong to the user.
-        let is_user_map = matches!(name.as_str(), "meta" | "taggedaddresses");
+        let is_user_map = matches!(name.as_str(), "meta" | "taggedaddresses" | "header");
         normalized.insert(name, if is_user_map { value } else { normalize(value) });
     }
     Value::Object(normalized)
@@ -153,7 +134,7 @@ pub(super) fn shorten(text: &str) -> String {
 
 impl ServiceDefinition {
     /// Returns the service and its checks.
-    pub(super) fn translate(self) -> Result<(Service, Vec<RegisteredCheck>), String> {
+    pub(super) fn translate(self) -> Result<(Service, Vec<NewCheck>), String> {
         let uses_connect = self.connect.is_some_and(|connect| connect != json!({}));
         if uses_connect || !self.kind.is_empty() {
             return Err("Connect, proxies and gateways are not supported".to_owned());
@@ -179,7 +160,7 @@ impl ServiceDefinition {
         // Some clients always send a check, with nothing in it.
         definitions.retain(|definition| !definition.is_blank());
         let is_single = definitions.len() == 1;
-        let mut checks = Vec::new();
+        let mut checks: Vec<NewCheck> = Vec::new();
         for (number, mut definition) in (1..).zip(definitions) {
             if definition.id.is_empty() {
                 let suffix = if is_single { String::new() } else { format!(":{number}") };
@@ -188,8 +169,12 @@ impl ServiceDefinition {
             if definition.name.is_empty() {
                 definition.name = format!("Service '{}' check", service.name);
             }
-            definition.service_id.clone_from(&service.id);
-            checks.push(definition.translate()?);
+            let (_, check) = definition.translate()?;
+            // One of the two checks would be lost.
+            if checks.iter().any(|other| other.definition.id == check.definition.id) {
+                return Err(format!("two checks have the ID {:?}", check.definition.id));
+            }
+            checks.push(check);
         }
         Ok((service, checks))
     }
@@ -206,15 +191,13 @@ fn tagged_addresses(addresses: BTreeMap<String, Value>) -> String {
 
 impl CheckDefinition {
     /// The fields that select a kind of check which the agent lacks, or that change the request of a check.
-    const UNSUPPORTED: [&str; 12] = [
+    const UNSUPPORTED: [&str; 10] = [
         "dockercontainerid",
         "aliasnode",
         "aliasservice",
         "h2ping",
         "udp",
         "osservice",
-        "header",
-        "body",
         "tlsservername",
         "grpcusetls",
         "tcpusetls",
@@ -222,7 +205,8 @@ impl CheckDefinition {
     ];
     const SCRIPT: [&str; 3] = ["args", "scriptargs", "script"];
 
-    pub(super) fn translate(self) -> Result<RegisteredCheck, String> {
+    /// Returns the check, and what it applies to.
+    pub(super) fn translate(self) -> Result<(Scope, NewCheck), String> {
         let kind = self.kind()?;
         let id = if self.id.is_empty() { &self.name } else { &self.id };
         if !(1..=MAX_ID_CHARS).contains(&id.chars().count()) {
@@ -230,7 +214,7 @@ impl CheckDefinition {
                 "a check needs an ID or a Name of at most {MAX_ID_CHARS} characters"
             ));
         }
-        Ok(RegisteredCheck {
+        let definition = check::CheckDefinition {
             id: id.clone(),
             name: self.name.chars().take(MAX_ID_CHARS).collect(),
             notes: shorten(&self.notes),
@@ -239,10 +223,10 @@ impl CheckDefinition {
                 "DeregisterCriticalServiceAfter",
                 self.deregister_after.as_ref(),
             )?,
-            service_id: self.service_id,
-            status: self.status.unwrap_or_default(),
-            output: String::new(),
-        })
+        };
+        let scope =
+            if self.service_id.is_empty() { Scope::Node } else { Scope::Service(self.service_id) };
+        Ok((scope, NewCheck { definition, health: self.status.unwrap_or_default().into() }))
     }
 
     fn is_blank(&self) -> bool {
@@ -268,9 +252,6 @@ impl CheckDefinition {
         {
             return Err(format!("the field {field:?} of a check is not supported"));
         }
-        if !self.method.is_empty() && !self.method.eq_ignore_ascii_case("GET") {
-            return Err(format!("the check method {:?} is not supported: use GET", self.method));
-        }
         if let Some(ttl) = time("TTL", self.ttl.as_ref())? {
             if self.has_target() {
                 return Err("a check cannot have both a TTL and a target".to_owned());
@@ -284,6 +265,13 @@ impl CheckDefinition {
         // Consul's interval is the time between two starts. Ours includes the timeout.
         plan.interval = interval.saturating_add(timeout.min(interval));
         plan.timeout = Some(timeout);
+        // Consul ignores these in other checks, and some clients always send them.
+        if matches!(plan.target, Check::Http(_)) {
+            plan.method.clone_from(&self.method);
+            plan.headers.clone_from(&self.header);
+            plan.body.clone_from(&self.body);
+            plan.disable_redirects = self.disable_redirects;
+        }
         plan.tls_skip_verify = self.tls_skip_verify;
         plan.rise = self.rise.try_into().unwrap_or(plan.rise);
         plan.fall = self.fall.try_into().unwrap_or(plan.fall);
@@ -313,8 +301,8 @@ impl CheckDefinition {
 fn time(field: &str, value: Option<&Value>) -> Result<Option<Duration>, String> {
     let Some(value) = value else { return Ok(None) };
     let parsed = match value {
-        Value::String(text) => parse_duration(text).ok(),
-        other => other.as_u64().map(Duration::from_nanos),
+        Value::String(text) => duration::parse(text).ok(),
+        other => other.as_u64().map(|nanos| Duration::from_nanos(nanos).min(duration::MAX)),
     };
     let time = parsed
         .ok_or_else(|| format!("invalid {field} {value}: expected a duration such as 10s"))?;
@@ -325,7 +313,7 @@ fn time(field: &str, value: Option<&Value>) -> Result<Option<Duration>, String> 
 mod tests {
     use super::*;
 
-    fn translate(body: Value) -> Result<(Service, Vec<RegisteredCheck>), String> {
+    fn translate(body: Value) -> Result<(Service, Vec<NewCheck>), String> {
         parse::<ServiceDefinition>(body)?.translate()
     }
 
@@ -341,8 +329,11 @@ mod tests {
             service,
             Service::new("web", 80).id("web-1").address("0.0.0.0").metadata("Zone_A", "x")
         );
-        assert_eq!([&checks[0].id, &checks[1].id], ["service:web-1:1", "beat"]);
-        assert_eq!(checks[1].kind, CheckKind::Ttl(Duration::from_secs(5)));
+        assert_eq!(
+            [&checks[0].definition.id, &checks[1].definition.id],
+            ["service:web-1:1", "beat"]
+        );
+        assert_eq!(checks[1].definition.kind, CheckKind::Ttl(Duration::from_secs(5)));
     }
 
     #[test]
@@ -350,8 +341,8 @@ mod tests {
         for (check, why) in [
             (json!({"Args": ["/bin/true"], "Interval": "1s"}), "script checks"),
             (json!({"HTTP": "exec:true", "Interval": "1s"}), "http or https URL"),
-            (json!({"HTTP": "http://a/", "Interval": "1s", "Method": "POST"}), "use GET"),
-            (json!({"HTTP": "http://a/", "Interval": "1s", "Header": {"a": ["b"]}}), "header"),
+            (json!({"HTTP": "http://a/", "Interval": "1s", "Method": "P T"}), "check method"),
+            (json!({"HTTP": "http://a/", "Interval": "1s", "Header": {"a": ["\n"]}}), "header a"),
             (json!({"HTTP": "http://a/"}), "needs an Interval"),
             (json!({"TTL": "soon"}), "invalid TTL"),
         ] {

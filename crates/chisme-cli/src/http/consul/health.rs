@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use axum::extract::Path;
+use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use chisme::{Instance, Member, Snapshot};
@@ -14,9 +14,9 @@ use super::blocking_query::{index_of, wait_for_change, with_index};
 use super::check_status::CheckStatus;
 use super::parameters::ConsulQuery;
 use super::rows::{CheckRow, HealthRow};
-use super::state::ConsulState;
 use crate::agent::catalog;
 use crate::http::errors::problem;
+use crate::http::handler_state::HandlerState;
 use crate::http::json_list::{InstanceKey, list};
 #[cfg(test)]
 use crate::http::openapi::responses::{BadQuery, Unavailable};
@@ -42,14 +42,15 @@ enum CheckKey {
 
 /// Consul-compatible: the instances of a service with their checks.
 ///
-/// Running instances are passing. All other instances, and those of down members, are critical.
+/// Running instances are passing, and those with the status `warning` have a warning. All other
+/// instances, and those of down members, are critical.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/health/service/{name}",
     params(("name" = String, Path, description = "The name of the service. It may contain slashes."), ConsulQuery),
     responses((status = 200, description = "The instances", body = Vec<HealthRow>), BadQuery, Unavailable),
 ))]
 pub(crate) async fn service(
-    shared: ConsulState,
+    State(shared): State<HandlerState>,
     Path(name): Path<String>,
     query: ConsulQuery,
 ) -> Answer {
@@ -58,7 +59,7 @@ pub(crate) async fn service(
     });
     let (index, snapshot) = changed.await?;
     let keys = keys(&query.select(&snapshot, Some(&name)));
-    let registered = shared.consul_checks.rows();
+    let registered = CheckRow::registered(&shared.agent);
     let cluster_name = shared.agent.cluster_name.clone();
     let rows = list(&shared.agent.cluster, snapshot, keys, move |snapshot, key| {
         let instance = key.instance(snapshot)?;
@@ -73,12 +74,12 @@ pub(crate) async fn service(
     params(ConsulQuery),
     responses((status = 200, description = "The checks", body = Vec<CheckRow>), BadQuery, Unavailable),
 ))]
-pub(crate) async fn any_state(shared: ConsulState, query: ConsulQuery) -> Answer {
+pub(crate) async fn any_state(State(shared): State<HandlerState>, query: ConsulQuery) -> Answer {
     answer(&shared, query, Selection::default()).await
 }
 
 pub(crate) async fn state(
-    shared: ConsulState,
+    State(shared): State<HandlerState>,
     Path(state): Path<String>,
     query: ConsulQuery,
 ) -> Answer {
@@ -90,7 +91,7 @@ pub(crate) async fn state(
 }
 
 pub(crate) async fn checks(
-    shared: ConsulState,
+    State(shared): State<HandlerState>,
     Path(name): Path<String>,
     query: ConsulQuery,
 ) -> Answer {
@@ -98,22 +99,22 @@ pub(crate) async fn checks(
 }
 
 pub(crate) async fn node(
-    shared: ConsulState,
+    State(shared): State<HandlerState>,
     Path(name): Path<String>,
     query: ConsulQuery,
 ) -> Answer {
     answer(&shared, query, Selection { node: Some(name), ..Selection::default() }).await
 }
 
-async fn answer(shared: &ConsulState, query: ConsulQuery, selection: Selection) -> Answer {
+async fn answer(shared: &HandlerState, query: ConsulQuery, selection: Selection) -> Answer {
     let name = selection.service.as_deref();
     // Traefik waits here for any change of an instance, so the index covers more than the checks.
     let changed = wait_for_change(&shared.agent, &query, name, |snapshot| {
         let members: Vec<&str> = snapshot.members().iter().map(|one| one.name.as_str()).collect();
-        index_of(&(query.select(snapshot, name), members, shared.consul_checks.rows()))
+        index_of(&(query.select(snapshot, name), members, CheckRow::registered(&shared.agent)))
     });
     let (index, snapshot) = changed.await?;
-    let registered = shared.consul_checks.rows();
+    let registered = CheckRow::registered(&shared.agent);
     let keys = check_keys(&snapshot, &query, name, &registered);
     let rows = list(&shared.agent.cluster, snapshot, keys, move |snapshot, key| {
         let row = match key {
@@ -158,7 +159,7 @@ fn checks_of(instance: &Instance, registered: &[CheckRow]) -> Vec<CheckRow> {
         rows.extend(own.cloned());
     }
     let status = CheckRow::of_instance(instance);
-    let is_unexplained = status.is_critical() && !rows.iter().any(CheckRow::is_critical);
+    let is_unexplained = rows.iter().all(|row| row.status < status.status);
     if is_unexplained || !has_own_checks(member, &service.id, registered) {
         rows.push(status);
     }

@@ -37,7 +37,7 @@ pub(crate) struct ConsulQuery {
     /// Only instances on members with this tag, such as `zone:eu-1`. May be repeated.
     #[cfg_attr(test, param(rename = "node-meta", value_type = Option<String>))]
     member_tags: Vec<(String, String)>,
-    /// Only running instances.
+    /// Only running instances, without a warning.
     #[cfg_attr(test, param(rename = "passing", value_type = Option<bool>))]
     only_passing: bool,
 }

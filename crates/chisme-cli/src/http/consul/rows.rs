@@ -5,9 +5,10 @@
 //! | datacenter | cluster |
 //! | node, with its metadata | member, with its tags |
 //! | service, with its metadata | service, with its metadata and version |
-//! | check: passing, or critical | status of a service: running, or any other |
+//! | check: passing, warning, or critical | status of a service: running, warning, or any other |
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use chisme::{Instance, Member, MemberState, Service, ServiceStatus};
 use serde::Serialize;
@@ -15,7 +16,8 @@ use serde_json::Value;
 
 use super::check_status::CheckStatus;
 use super::definition::{EXTRA_PREFIX, TAG_OVERRIDE_KEY, TAGGED_ADDRESSES_KEY};
-use crate::agent::registry::FAILURE_KEY;
+use crate::agent::desired::record::FAILURE_KEY;
+use crate::agent::state::AgentState;
 use crate::api::service_tags::tags;
 
 /// The response of `/v1/agent/self`.
@@ -239,7 +241,7 @@ impl CheckRow {
     /// Returns the check `serfHealth`. A member that is down passes only while this agent is cut off, and serves its last view.
     pub(super) fn of_member(member: &Member) -> Self {
         let mut services = member.record.services.values();
-        let is_served = services.any(|service| service.status == ServiceStatus::Running);
+        let is_served = services.any(|service| service.status.accepts_requests());
         let (status, output) = match member.state.is_up() {
             true => (CheckStatus::Passing, "Agent alive and reachable"),
             false if is_served => (CheckStatus::Passing, "Last known state: this agent is cut off"),
@@ -258,13 +260,17 @@ impl CheckRow {
     /// Returns a check with the status of an instance.
     pub(super) fn of_instance(instance: &Instance) -> Self {
         let service = &instance.service;
-        let is_running = service.status == ServiceStatus::Running;
-        let failure = service.metadata.get(FAILURE_KEY).filter(|_| !is_running);
+        let status = match service.status {
+            ServiceStatus::Running => CheckStatus::Passing,
+            ServiceStatus::Warning => CheckStatus::Warning,
+            _ => CheckStatus::Critical,
+        };
+        let failure = service.metadata.get(FAILURE_KEY).filter(|_| status != CheckStatus::Passing);
         Self {
             node: instance.member.name.to_string(),
             check_id: format!("service:{}", service.id),
             name: "status".to_owned(),
-            status: if is_running { CheckStatus::Passing } else { CheckStatus::Critical },
+            status,
             notes: String::new(),
             output: failure.cloned().unwrap_or_else(|| service.status.to_string()),
             service_id: service.id.clone(),
@@ -273,13 +279,29 @@ impl CheckRow {
         }
     }
 
+    /// Returns the checks that Consul clients have registered on this agent, sorted by id.
+    pub(super) fn registered(agent: &AgentState) -> Arc<[Self]> {
+        let mut rows = Vec::new();
+        for (service, check) in agent.registry.state().checks() {
+            rows.push(Self {
+                node: agent.cluster.name().to_string(),
+                check_id: check.definition.id.clone(),
+                name: check.definition.name.clone(),
+                status: check.result.health.into(),
+                notes: check.definition.notes.clone(),
+                output: check.result.output.clone(),
+                service_id: service.map(|service| service.id.clone()).unwrap_or_default(),
+                service_name: service.map(|service| service.name.clone()).unwrap_or_default(),
+                service_tags: service.map(tags).unwrap_or_default(),
+            });
+        }
+        rows.sort_by(|one, other| one.check_id.cmp(&other.check_id));
+        rows.into()
+    }
+
     /// Returns whether it is a check of this service, or of the whole node.
     pub(super) fn applies_to(&self, service_id: &str) -> bool {
         self.service_id.is_empty() || self.service_id == service_id
-    }
-
-    pub(super) fn is_critical(&self) -> bool {
-        self.status == CheckStatus::Critical
     }
 }
 

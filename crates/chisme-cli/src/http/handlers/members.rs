@@ -137,7 +137,7 @@ pub(crate) async fn refresh(State(shared): State<HandlerState>) -> Response {
 pub(crate) async fn leave(State(shared): State<HandlerState>) -> Json<()> {
     tracing::info!("leaving the cluster: requested by an API client");
     // The agent leaves even if the client is gone before.
-    _ = tokio::spawn(async move { shared.agent.candidacies.close_and_leave().await }).await;
+    _ = tokio::spawn(async move { shared.agent.leave().await }).await;
     Json(())
 }
 

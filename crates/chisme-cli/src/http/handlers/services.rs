@@ -1,24 +1,22 @@
 //! Lists the services of the cluster, and registers, drains and deregisters those of this node.
 
-use std::sync::Arc;
-
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use rand::seq::SliceRandom;
 
-use crate::api::health_check::{Check, CheckPlan};
+use crate::agent::desired::change::{Change, StatusLifetime};
+use crate::api::health_check::Check;
 use crate::api::services::{Offer, Owner, StatusChange};
 use crate::http::access::Access;
-use crate::http::errors::{invalid, problem, service_changed};
+use crate::http::errors::{changed, invalid, problem};
 use crate::http::handler_state::HandlerState;
 use crate::http::json_body::JsonBody;
 use crate::http::json_list::{InstanceKey, list};
 #[cfg(test)]
 use crate::http::openapi::responses::{
-    Done, Forbidden, Held, Invalid, Malformed, NotFound, Unavailable,
+    Done, Forbidden, Held, Invalid, Malformed, NotFound, NotSaved, Unavailable,
 };
-use crate::process::panics::{self, Panicked};
 
 /// The maximum length of the owner of a lease in bytes. The agent saves each owner for its next start.
 pub(super) const MAX_OWNER_BYTES: usize = 256;
@@ -71,7 +69,7 @@ pub(crate) async fn instances(
     put, path = "/v1/services/{name}",
     params(("name" = String, Path, description = "The name of the service. It may contain slashes."), Owner),
     request_body = Offer,
-    responses(Done, Malformed, Forbidden, Held, Invalid, Unavailable),
+    responses(Done, Malformed, Forbidden, Held, Invalid, Unavailable, NotSaved),
 ))]
 pub(crate) async fn register(
     State(shared): State<HandlerState>,
@@ -79,11 +77,14 @@ pub(crate) async fn register(
     Query(Owner { owner }): Query<Owner>,
     JsonBody(mut offer): JsonBody<Offer>,
 ) -> Response {
-    if let Some(CheckPlan { target: Check::Command(_), .. }) = &offer.check
-        && shared.access != Access::Owner
-    {
-        let error = "exec: checks are allowed on the Unix socket only";
-        return problem(StatusCode::FORBIDDEN, error);
+    for plan in offer.plans() {
+        if matches!(plan.target, Check::Command(_)) && shared.access != Access::Owner {
+            let error = "exec: checks are allowed on the Unix socket only";
+            return problem(StatusCode::FORBIDDEN, error);
+        }
+        if let Err(error) = plan.validate() {
+            return invalid(error);
+        }
     }
     let owner = owner.unwrap_or_default();
     if owner.len() > MAX_OWNER_BYTES {
@@ -93,13 +94,7 @@ pub(crate) async fn register(
     }
     let id = offer.id.get_or_insert_with(|| name.clone()).clone();
     offer.name.get_or_insert(name);
-    // The registration is completed even if the client is gone before.
-    let services = Arc::clone(&shared.agent.services);
-    let registration = async move { services.register(&id, offer, &owner).await };
-    match tokio::spawn(panics::isolate_async(registration)).await {
-        Ok(Ok(result)) => service_changed(result),
-        _ => Panicked.into_response(),
-    }
+    changed(shared.agent.registry.apply(Change::Register { id, offer, owner }).await)
 }
 
 /// Change the status of a service, for example to draining.
@@ -107,7 +102,7 @@ pub(crate) async fn register(
     patch, path = "/v1/services/{name}",
     params(("name" = String, Path, description = "The instance ID, which defaults to the service name. It may contain slashes."), Owner),
     request_body = StatusChange,
-    responses(Done, Malformed, Forbidden, NotFound, Held, Invalid, Unavailable),
+    responses(Done, Malformed, Forbidden, NotFound, Held, Invalid, Unavailable, NotSaved),
 ))]
 pub(crate) async fn set_status(
     State(shared): State<HandlerState>,
@@ -115,22 +110,22 @@ pub(crate) async fn set_status(
     Query(Owner { owner }): Query<Owner>,
     JsonBody(change): JsonBody<StatusChange>,
 ) -> Response {
-    let services = &shared.agent.services;
-    let owner = owner.as_deref();
-    let changed = services.set_status(&name, change.status, change.until_restart, owner).await;
-    service_changed(changed)
+    let lifetime =
+        if change.until_restart { StatusLifetime::UntilRestart } else { StatusLifetime::Permanent };
+    let change = Change::SetStatus { id: name, status: change.status, lifetime, owner };
+    changed(shared.agent.registry.apply(change).await)
 }
 
 /// Deregister a service.
 #[cfg_attr(test, utoipa::path(
     delete, path = "/v1/services/{name}",
     params(("name" = String, Path, description = "The instance ID, which defaults to the service name. It may contain slashes."), Owner),
-    responses(Done, Forbidden, NotFound, Held, Unavailable),
+    responses(Done, Forbidden, NotFound, Held, Unavailable, NotSaved),
 ))]
 pub(crate) async fn deregister(
     State(shared): State<HandlerState>,
     Path(name): Path<String>,
     Query(Owner { owner }): Query<Owner>,
 ) -> Response {
-    service_changed(shared.agent.services.deregister(&name, owner.as_deref()).await)
+    changed(shared.agent.registry.apply(Change::Deregister { id: name, owner }).await)
 }

@@ -56,3 +56,8 @@ pub(crate) struct Invalid(Problem);
 #[derive(IntoResponses)]
 #[response(status = 503)]
 pub(crate) struct Unavailable(Problem);
+
+/// The change has taken effect, but the agent could not save it for its next start yet.
+#[derive(IntoResponses)]
+#[response(status = 507)]
+pub(crate) struct NotSaved(Problem);

@@ -39,8 +39,8 @@ impl DirWatch {
         Ok(())
     }
 
-    /// Waits for an event, and discards those that have arrived. Ignores entries for which `is_relevant` returns false.
-    /// Cancel safe.
+    /// Waits for an event, and discards those that have arrived. Ignores entries for which `is_relevant` returns false,
+    /// unless they are deleted. Cancel safe.
     pub(crate) async fn changed(&self, is_relevant: fn(&str) -> bool) {
         while let Ok(mut ready) = self.0.readable().await {
             let mut buffer = [MaybeUninit::uninit(); 4_096];
@@ -54,6 +54,7 @@ impl DirWatch {
                 // Events about the directory itself, and an overflow of the queue, have no name.
                 let name = event.file_name().map(|name| name.to_string_lossy());
                 has_changed |= name.is_none_or(|name| is_relevant(&name));
+                has_changed |= event.events().contains(inotify::ReadFlags::DELETE);
             }
             if has_changed {
                 return;

@@ -1,0 +1,222 @@
+//! One health check: its definition, its last result and its deadlines.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize, Serializer};
+
+use super::step::{Revision, RunTime, Step};
+use crate::api::duration;
+use crate::api::health_check::CheckPlan;
+
+/// Consul's minimum for `DeregisterCriticalServiceAfter`, which gives a service time to start.
+const MIN_DEREGISTER_AFTER: Duration = Duration::from_secs(60);
+
+const TTL_EXPIRED: &str = "TTL expired";
+
+/// A health check as a client has defined it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct CheckDefinition {
+    /// The id in the Consul API, unique on this node. Empty for a check that is part of a
+    /// registration in the configuration file or in chisme's own API.
+    pub(crate) id: String,
+    pub(crate) name: String,
+    pub(crate) notes: String,
+    pub(crate) kind: CheckKind,
+    /// The agent deregisters the service if the check stays critical for this long.
+    #[serde(with = "duration::optional")]
+    pub(crate) deregister_after: Option<Duration>,
+}
+
+/// Where the results of a check come from.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum CheckKind {
+    /// The agent tests the service.
+    Probe(CheckPlan),
+    /// A client reports the result, at least once within this time.
+    Ttl(#[serde(with = "duration")] Duration),
+    /// Maintenance mode, which is critical until it is removed.
+    Maintenance,
+    /// Replaces a check from a damaged entry of the state file. It is critical until it is removed.
+    Lost,
+}
+
+/// What a check says about its service, from best to worst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Health {
+    Passing,
+    /// The check was added to a running service, which keeps running until the first result.
+    Presumed,
+    /// The service works, but is overloaded or degraded.
+    Warning,
+    /// The check has not passed yet.
+    Starting,
+    Critical,
+}
+
+/// The result of a check.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct CheckResult {
+    pub(crate) health: Health,
+    /// Why the check does not pass, or the note of a heartbeat.
+    pub(crate) output: String,
+    /// The address to publish, if the service does not listen on all addresses of its node.
+    pub(crate) address: Option<IpAddr>,
+}
+
+/// Identifies a check within this process, so that a late result cannot reach its replacement.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ProbeId(u64);
+
+/// A health check with its last result.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Check {
+    pub(crate) definition: Arc<CheckDefinition>,
+    #[serde(serialize_with = "serialize_result")]
+    pub(crate) result: CheckResult,
+    #[serde(skip, default = "ProbeId::new")]
+    pub(super) probe_id: ProbeId,
+    /// The revision in which the saved part of the check last changed.
+    #[serde(skip)]
+    pub(super) revision: Revision,
+    #[serde(skip)]
+    reported_at: RunTime,
+    #[serde(skip)]
+    health_since: RunTime,
+}
+
+impl CheckDefinition {
+    pub(super) const fn new(id: String, kind: CheckKind) -> Self {
+        Self { id, name: String::new(), notes: String::new(), kind, deregister_after: None }
+    }
+}
+
+impl CheckKind {
+    /// Returns whether a result of one check also holds for the other.
+    pub(super) fn tests_the_same(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Probe(plan), Self::Probe(other)) => plan.target == other.target,
+            (Self::Ttl(_), Self::Ttl(_)) => true,
+            _ => false,
+        }
+    }
+}
+
+impl Health {
+    /// Returns whether the check keeps its service from getting requests.
+    pub(super) const fn is_failing(self) -> bool {
+        matches!(self, Self::Starting | Self::Critical)
+    }
+}
+
+impl CheckResult {
+    pub(crate) fn new(health: Health, output: impl Into<String>) -> Self {
+        Self { health, output: output.into(), address: None }
+    }
+
+    /// Returns the part of the result that survives a restart.
+    fn saved(&self) -> Self {
+        match self.health {
+            // Notes often contain the time, and must not cause a write for each heartbeat.
+            Health::Passing => Self { output: String::new(), ..*self },
+            // A restored service needs a real result.
+            Health::Presumed => Self::new(Health::Starting, ""),
+            Health::Warning | Health::Starting | Health::Critical => self.clone(),
+        }
+    }
+}
+
+fn serialize_result<S: Serializer>(result: &CheckResult, to: S) -> Result<S::Ok, S::Error> {
+    result.saved().serialize(to)
+}
+
+impl ProbeId {
+    fn new() -> Self {
+        static NEXT: AtomicU64 = AtomicU64::new(0);
+        Self(NEXT.fetch_add(1, Ordering::Relaxed))
+    }
+}
+
+impl Check {
+    pub(super) fn new(definition: CheckDefinition, result: CheckResult, step: Step) -> Self {
+        Self {
+            definition: Arc::new(definition),
+            result,
+            probe_id: ProbeId::new(),
+            revision: step.revision,
+            reported_at: step.now,
+            health_since: step.now,
+        }
+    }
+
+    /// Returns this check with a new definition that [tests the same](CheckKind::tests_the_same).
+    ///
+    /// The result stays, because many clients repeat their registration from time to time.
+    pub(super) fn redefined(&self, definition: CheckDefinition, step: Step) -> Self {
+        let mut check = Self::new(definition, self.result.clone(), step);
+        check.health_since = self.health_since;
+        if check.definition == self.definition {
+            check.probe_id = self.probe_id;
+        }
+        check
+    }
+
+    pub(super) fn id(&self) -> &str {
+        &self.definition.id
+    }
+
+    pub(super) fn kind(&self) -> &CheckKind {
+        &self.definition.kind
+    }
+
+    /// Returns whether the check can detect that a service has stopped.
+    pub(super) fn is_monitoring(&self) -> bool {
+        matches!(self.kind(), CheckKind::Probe(_) | CheckKind::Ttl(_))
+    }
+
+    /// Takes a result, and restarts the TTL.
+    pub(super) fn report(&mut self, mut result: CheckResult, step: Step) {
+        // A service that has never worked is still starting.
+        if self.result.health == Health::Starting && result.health == Health::Critical {
+            result.health = Health::Starting;
+        }
+        if result.health != self.result.health {
+            self.health_since = step.now;
+        }
+        if result.saved() != self.result.saved() || result.health != self.result.health {
+            self.revision = step.revision;
+        }
+        self.reported_at = step.now;
+        self.result = result;
+    }
+
+    /// Returns when the TTL expires. None if the check has no TTL, or if it has expired.
+    pub(super) fn ttl_deadline(&self) -> Option<RunTime> {
+        let CheckKind::Ttl(ttl) = self.kind() else { return None };
+        if self.result.health == Health::Critical && self.result.output == TTL_EXPIRED {
+            return None;
+        }
+        Some(self.reported_at + *ttl)
+    }
+
+    /// Makes the check critical if its TTL has expired.
+    pub(super) fn expire_ttl(&mut self, step: Step) {
+        if self.ttl_deadline().is_some_and(|deadline| deadline <= step.now) {
+            tracing::warn!("the TTL of the check {} has expired", self.id());
+            self.report(CheckResult::new(Health::Critical, TTL_EXPIRED), step);
+        }
+    }
+
+    /// Returns when the service is deregistered, if the check stays critical.
+    pub(super) fn deregistration_deadline(&self) -> Option<RunTime> {
+        let after = self.definition.deregister_after?;
+        if self.result.health != Health::Critical {
+            return None;
+        }
+        Some(self.health_since + after.max(MIN_DEREGISTER_AFTER))
+    }
+}

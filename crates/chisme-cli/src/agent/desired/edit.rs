@@ -1,0 +1,282 @@
+//! What each change does to the desired state, and the limits that the result must keep.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use chisme::{Job, Record, Service, ServiceStatus};
+
+use super::change::{Change, MAX_CHECKS, NewCheck, OtherChecks, Refusal, Scope, StatusLifetime};
+use super::check::{Check, CheckDefinition, CheckKind, CheckResult, Health};
+use super::service::{Checks, LocalService, NewProbes, Registration, Source};
+use super::state::{DesiredState, Phase};
+use super::step::{Revision, Step};
+use crate::api::health_check::CheckPlan;
+use crate::api::services::{Offer, TagChanges};
+
+impl DesiredState {
+    /// Makes a change, and returns the revision that confirms it. A refusal may leave it half made.
+    pub(super) fn edit(&mut self, change: Change, step: Step) -> Result<Revision, Refusal> {
+        match change {
+            Change::Configure { tags, services } => {
+                self.configure_tags(tags);
+                self.configure_services(services, step);
+            }
+            Change::ReplaceTags(tags) => self.tags = tags,
+            Change::EditTags(changes) => self.edit_tags(changes),
+            Change::Register { id, offer, owner } => {
+                let Some(ttl) = offer.ttl else {
+                    self.register(offer.service(&id), offer.plans(), step);
+                    return Ok(step.revision);
+                };
+                let source = Source::Lease { owner, ttl, renewed_at: step.now };
+                let new = Registration::new(source, offer.service(&id), offer.plans(), step);
+                return self.entry(&id).lease(new, step);
+            }
+            Change::RegisterWithChecks { service, checks, others } => {
+                self.register_with_checks(service, checks, others, step);
+            }
+            Change::SetStatus { id, status, lifetime, owner } => {
+                self.set_status(&id, status, lifetime, owner.as_deref())?;
+            }
+            Change::Deregister { id, owner } => self.deregister(&id, owner.as_deref())?,
+            Change::PutCheck(scope, check) => {
+                self.expect_registered(&scope)?;
+                self.put_check(&scope, check, step);
+            }
+            Change::RemoveCheck(id) => _ = self.take_check(&id).ok_or(Refusal::UnknownCheck(id))?,
+            Change::UpdateTtl { id, result } => return self.update_ttl(id, result, step),
+            Change::StartMaintenance { scope, reason } => {
+                self.expect_registered(&scope)?;
+                self.put_check(&scope, maintenance(&scope, reason), step);
+            }
+            Change::EndMaintenance(scope) => {
+                self.expect_registered(&scope)?;
+                self.take_check(&scope.maintenance_id());
+            }
+        }
+        Ok(step.revision)
+    }
+
+    fn configure_tags(&mut self, tags: BTreeMap<String, String>) {
+        for key in self.configured_tags.keys() {
+            if !tags.contains_key(key) {
+                self.tags.remove(key);
+            }
+        }
+        for (key, value) in &tags {
+            if self.configured_tags.get(key) != Some(value) {
+                self.tags.insert(key.clone(), value.clone());
+            }
+        }
+        self.configured_tags = tags;
+    }
+
+    fn configure_services(&mut self, services: BTreeMap<String, Offer>, step: Step) {
+        let new_probes = match self.phase {
+            Phase::Loading => NewProbes::Starting,
+            Phase::Running | Phase::Leaving => NewProbes::Presumed,
+        };
+        for (id, service) in &mut self.services {
+            if service.configured.is_some() && !services.contains_key(id) {
+                Arc::make_mut(service).unconfigure();
+            }
+        }
+        for (id, offer) in services {
+            let service = self.entry(&id);
+            if service.configured.as_ref() != Some(&offer) {
+                service.configure(&id, offer, new_probes, step);
+            }
+        }
+    }
+
+    fn edit_tags(&mut self, changes: TagChanges) {
+        for (key, value) in changes {
+            match value {
+                Some(value) => self.tags.insert(key, value),
+                None => self.tags.remove(&key),
+            };
+        }
+    }
+
+    fn register(&mut self, definition: Service, plans: Vec<CheckPlan>, step: Step) {
+        let id = definition.id.clone();
+        let service = self.entry(&id);
+        service.register(Registration::new(Source::Request, definition, plans, step), step);
+        // The request replaces the registration and the status that were lost.
+        service.checks.remove(&Scope::Service(id).lost_entry_id());
+    }
+
+    fn register_with_checks(
+        &mut self,
+        definition: Service,
+        checks: Vec<NewCheck>,
+        others: OtherChecks,
+        step: Step,
+    ) {
+        let scope = Scope::Service(definition.id.clone());
+        let maintenance_id = scope.maintenance_id();
+        if others == OtherChecks::Remove {
+            self.entry(&definition.id).checks.retain(|id, _| {
+                *id == maintenance_id || checks.iter().any(|new| new.definition.id == *id)
+            });
+        }
+        self.register(definition, Vec::new(), step);
+        for check in checks {
+            self.put_check(&scope, check, step);
+        }
+    }
+
+    fn set_status(
+        &mut self,
+        id: &str,
+        status: ServiceStatus,
+        lifetime: StatusLifetime,
+        owner: Option<&str>,
+    ) -> Result<(), Refusal> {
+        refuse_candidate(id)?;
+        let service = self.entry(id);
+        if owner.is_some_and(|owner| !service.has_only_owner(owner)) {
+            return Err(Refusal::NotOnlyOwner(id.to_owned()));
+        }
+        if service.active().is_none() {
+            return Err(Refusal::not_registered(id));
+        }
+        service.set_status(status, lifetime);
+        // This is how an operator accepts the loss of a damaged entry.
+        if owner.is_none() && status == ServiceStatus::Running {
+            service.checks.retain(|_, check| *check.kind() != CheckKind::Lost);
+        }
+        Ok(())
+    }
+
+    fn deregister(&mut self, id: &str, owner: Option<&str>) -> Result<(), Refusal> {
+        refuse_candidate(id)?;
+        let service = self.entry(id);
+        if let Some(owner) = owner {
+            if !service.release(owner) {
+                return Err(Refusal::NotOnlyOwner(id.to_owned()));
+            }
+            return Ok(());
+        }
+        if service.active().is_none() && service.checks.is_empty() {
+            return Err(Refusal::not_registered(id));
+        }
+        service.deregister();
+        Ok(())
+    }
+
+    fn put_check(&mut self, scope: &Scope, new: NewCheck, step: Step) {
+        let NewCheck { definition, health } = new;
+        let check = match self.take_check(&definition.id) {
+            Some((old_scope, old))
+                if old_scope == *scope && old.kind().tests_the_same(&definition.kind) =>
+            {
+                old.redefined(definition, step)
+            }
+            _ => Check::new(definition, CheckResult::new(health, ""), step),
+        };
+        self.checks_mut(scope).insert(check.id().to_owned(), check);
+    }
+
+    fn update_ttl(
+        &mut self,
+        id: String,
+        result: CheckResult,
+        step: Step,
+    ) -> Result<Revision, Refusal> {
+        let Some(scope) = self.scope_of(&id) else { return Err(Refusal::UnknownCheck(id)) };
+        let check = self.checks_mut(&scope).get_mut(&id).expect("the check is in its scope");
+        match check.kind() {
+            CheckKind::Ttl(_) => check.report(result, step),
+            // This error makes the client register the check again.
+            CheckKind::Lost => return Err(Refusal::UnknownCheck(id)),
+            CheckKind::Probe(_) | CheckKind::Maintenance => return Err(Refusal::NoTtl(id)),
+        }
+        Ok(check.revision)
+    }
+
+    /// Returns the entry of a service, and adds an empty one if there is none.
+    fn entry(&mut self, id: &str) -> &mut LocalService {
+        Arc::make_mut(self.services.entry(id.to_owned()).or_default())
+    }
+
+    fn expect_registered(&self, scope: &Scope) -> Result<(), Refusal> {
+        let Scope::Service(id) = scope else { return Ok(()) };
+        match self.services.get(id) {
+            Some(service) if service.active().is_some() => Ok(()),
+            _ => Err(Refusal::not_registered(id)),
+        }
+    }
+
+    pub(super) fn checks_mut(&mut self, scope: &Scope) -> &mut Checks {
+        match scope {
+            Scope::Node => &mut self.node_checks,
+            Scope::Service(id) => &mut self.entry(id).checks,
+        }
+    }
+
+    fn scope_of(&self, check_id: &str) -> Option<Scope> {
+        if self.node_checks.contains_key(check_id) {
+            return Some(Scope::Node);
+        }
+        let mut services = self.services.iter();
+        let (id, _) = services.find(|(_, service)| service.checks.contains_key(check_id))?;
+        Some(Scope::Service(id.clone()))
+    }
+
+    fn take_check(&mut self, id: &str) -> Option<(Scope, Check)> {
+        let scope = self.scope_of(id)?;
+        let check = self.checks_mut(&scope).remove(id)?;
+        Some((scope, check))
+    }
+
+    /// Checks that the record is valid whatever the checks report: a status always takes one byte.
+    pub(super) fn check_limits(&self) -> Result<(), Refusal> {
+        if self.count_checks() > MAX_CHECKS {
+            return Err(Refusal::TooManyChecks);
+        }
+        let mut record = Record::default().with_tags(self.tags.clone());
+        for service in self.services.values() {
+            // Any registration may become the active one.
+            let mut largest = Record::default();
+            for registration in &service.registrations {
+                refuse_candidate(&registration.definition.name)?;
+                refuse_candidate(&registration.definition.id)?;
+                let alone = Record::default().with_service(registration.definition.clone());
+                if service.registrations.len() > 1 {
+                    alone.check()?;
+                }
+                if largest.is_empty() || alone.encoded_len() > largest.encoded_len() {
+                    largest = alone;
+                }
+            }
+            record.services.append(&mut largest.services);
+        }
+        Ok(record.check()?)
+    }
+
+    /// Counts the probes and TTLs. An operator can start maintenance even at the limit.
+    fn count_checks(&self) -> usize {
+        let of_services = self.services.values().flat_map(|service| service.all_checks());
+        self.node_checks.values().chain(of_services).filter(|check| check.is_monitoring()).count()
+    }
+}
+
+/// Returns the check that stands for maintenance mode, with Consul's name.
+fn maintenance(scope: &Scope, reason: String) -> NewCheck {
+    let name = match scope {
+        Scope::Node => "Node Maintenance Mode",
+        Scope::Service(_) => "Service Maintenance Mode",
+    };
+    let mut definition = CheckDefinition::new(scope.maintenance_id(), CheckKind::Maintenance);
+    definition.name = name.to_owned();
+    definition.notes = reason;
+    NewCheck { definition, health: Health::Critical }
+}
+
+fn refuse_candidate(name: &str) -> Result<(), Refusal> {
+    match Job::name_of(&Service::new(name, 0)) {
+        Some(_) => Err(Refusal::Reserved(name.to_owned())),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,200 @@
+//! The format of the state file, in which a damaged entry costs only itself.
+//!
+//! Each entry is one line: a checksum, a space and JSON. An entry is the tags, a check of the node,
+//! or a service with all its checks. The file begins and ends with an index of the entries, which
+//! tells what a damaged or missing line was. Blank lines separate the entries, so that a damaged
+//! line break cannot merge two of them.
+//!
+//! Loading fails closed: a check or a drain that was lost is replaced by a critical check.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::Hasher;
+use std::sync::Arc;
+
+use fnv::FnvHasher;
+use serde::{Deserialize, Serialize};
+
+use super::change::Scope;
+use super::check::{Check, CheckDefinition, CheckKind, CheckResult, Health};
+use super::service::{LocalService, Source};
+use super::state::DesiredState;
+use super::step::Step;
+
+const LOST_OUTPUT: &str = "lost with a damaged entry of the agent's state file";
+
+/// A state file after reading.
+#[derive(Debug, Default)]
+pub(crate) struct Loaded {
+    pub(crate) state: DesiredState,
+    /// What was damaged, in words for the operator.
+    pub(crate) lost: Vec<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Entry {
+    Index(Index),
+    Tags { present: BTreeMap<String, String>, configured: BTreeMap<String, String> },
+    NodeCheck(Check),
+    Service { id: String, service: Arc<LocalService> },
+}
+
+/// The entries of a file.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Index {
+    has_tags: bool,
+    node_checks: BTreeSet<String>,
+    /// For each service, the ids of the critical checks that replace its entry if that is lost.
+    services: BTreeMap<String, BTreeSet<String>>,
+}
+
+impl DesiredState {
+    /// Returns the content of the state file. None if there is nothing to save.
+    pub(crate) fn to_file(&self) -> Option<Vec<u8>> {
+        let index = self.index();
+        if index == Index::default() {
+            return None;
+        }
+        let mut entries = vec![Entry::Index(index.clone())];
+        if index.has_tags {
+            let configured = self.configured_tags.clone();
+            entries.push(Entry::Tags { present: self.tags.clone(), configured });
+        }
+        for check in self.node_checks.values() {
+            entries.push(Entry::NodeCheck(check.clone()));
+        }
+        for (id, service) in &self.services {
+            entries.push(Entry::Service { id: id.clone(), service: Arc::clone(service) });
+        }
+        entries.push(Entry::Index(index));
+
+        let mut file = String::new();
+        for entry in entries {
+            let json = serde_json::to_string(&entry).expect("a plain structure");
+            file += &format!("{} {json}\n\n", checksum(&json));
+        }
+        Some(file.into_bytes())
+    }
+
+    /// Reads the entries of a state file that are intact.
+    pub(crate) fn from_file(file: &[u8]) -> Loaded {
+        let mut state = Self::default();
+        let mut index = None;
+        for entry in file.split(|byte| *byte == b'\n').filter_map(parse_line) {
+            match entry {
+                Entry::Index(found) => index = Some(found),
+                Entry::Tags { present, configured } => {
+                    state.tags = present;
+                    state.configured_tags = configured;
+                }
+                Entry::NodeCheck(check) => _ = state.node_checks.insert(check.id().into(), check),
+                Entry::Service { id, service } => _ = state.services.insert(id, service),
+            }
+        }
+        let Some(index) = index else {
+            // The node may have been in maintenance mode.
+            state.add_lost_check(&Scope::Node, Scope::Node.lost_entry_id());
+            return Loaded { state, lost: vec!["an unknown number of entries".to_owned()] };
+        };
+        let lost = state.replace_missing(index);
+        Loaded { state, lost }
+    }
+
+    /// Describes the checks that replace damaged entries, and how to remove them.
+    pub(crate) fn lost_checks(&self) -> Vec<String> {
+        let mut problems = Vec::new();
+        for (id, check) in &self.node_checks {
+            if *check.kind() == CheckKind::Lost {
+                problems.push(format!(
+                    "all services fail, because the node's check {id} was {LOST_OUTPUT}: register it again, or send PUT /v1/agent/check/deregister/{id}"
+                ));
+            }
+        }
+        for (id, service) in &self.services {
+            if !service.checks.values().any(|check| *check.kind() == CheckKind::Lost) {
+                continue;
+            }
+            problems.push(match service.active() {
+                Some(_) => format!(
+                    "the service {id} fails, because its status or a check was {LOST_OUTPUT}: register its checks again, or run `chisme services status {id} running`"
+                ),
+                None => format!(
+                    "the service {id} was {LOST_OUTPUT}: register it again, or run `chisme services deregister {id}`"
+                ),
+            });
+        }
+        problems
+    }
+
+    fn index(&self) -> Index {
+        let mut services = BTreeMap::new();
+        for (id, service) in &self.services {
+            let mut checks: BTreeSet<String> = service.checks.keys().cloned().collect();
+            if must_not_return_running(service) {
+                checks.insert(Scope::Service(id.clone()).lost_entry_id());
+            }
+            services.insert(id.clone(), checks);
+        }
+        Index {
+            has_tags: !self.tags.is_empty() || !self.configured_tags.is_empty(),
+            node_checks: self.node_checks.keys().cloned().collect(),
+            services,
+        }
+    }
+
+    /// Adds critical checks for the entries that only the index has. Returns their names.
+    fn replace_missing(&mut self, index: Index) -> Vec<String> {
+        let mut lost = Vec::new();
+        if index.has_tags && self.tags.is_empty() && self.configured_tags.is_empty() {
+            lost.push("the tags".to_owned());
+        }
+        for id in index.node_checks {
+            if !self.node_checks.contains_key(&id) {
+                lost.push(format!("the node's check {id}"));
+                self.add_lost_check(&Scope::Node, id);
+            }
+        }
+        for (id, checks) in index.services {
+            if self.services.contains_key(&id) {
+                continue;
+            }
+            lost.push(format!("the service {id}"));
+            let scope = Scope::Service(id);
+            for check_id in checks {
+                self.add_lost_check(&scope, check_id);
+            }
+        }
+        lost
+    }
+
+    fn add_lost_check(&mut self, scope: &Scope, id: String) {
+        let definition = CheckDefinition::new(id.clone(), CheckKind::Lost);
+        let result = CheckResult::new(Health::Critical, LOST_OUTPUT);
+        self.checks_mut(scope).entry(id).or_insert(Check::new(definition, result, Step::default()));
+    }
+}
+
+/// Returns whether the configuration file or a lease renewal would undo what was set at run time,
+/// if the entry of this service were lost.
+fn must_not_return_running(service: &LocalService) -> bool {
+    let is_from_file = service.active().is_some_and(|active| active.source == Source::File);
+    if service.configured.is_some() && !is_from_file {
+        return true;
+    }
+    service.registrations.iter().any(|one| one.status != one.definition.status)
+}
+
+fn parse_line(line: &[u8]) -> Option<Entry> {
+    let (sum, json) = str::from_utf8(line).ok()?.split_once(' ')?;
+    if sum != checksum(json) {
+        return None;
+    }
+    serde_json::from_str(json).ok()
+}
+
+/// Returns the FNV-1a hash, which changes with any single byte.
+fn checksum(json: &str) -> String {
+    let mut hasher = FnvHasher::default();
+    hasher.write(json.as_bytes());
+    format!("{:016x}", hasher.finish())
+}

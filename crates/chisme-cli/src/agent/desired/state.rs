@@ -1,0 +1,198 @@
+//! The desired state: applies changes, probe results and timeouts, and names its next deadline.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use chisme::Service;
+
+use super::change::{Change, Refusal};
+use super::check::{Check, CheckKind, CheckResult, Health, ProbeId};
+use super::service::{Checks, LocalService};
+use super::step::{Revision, RunTime, Step};
+use crate::api::health_check::CheckPlan;
+
+/// The tags, services and health checks of the agent's node. Clones share the services.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct DesiredState {
+    pub(super) tags: BTreeMap<String, String>,
+    /// The tags of the configuration file when that was last applied.
+    pub(super) configured_tags: BTreeMap<String, String>,
+    /// The checks that apply to all services, including the node's maintenance mode.
+    pub(super) node_checks: Checks,
+    /// By id.
+    pub(super) services: BTreeMap<String, Arc<LocalService>>,
+    pub(super) phase: Phase,
+    revision: Revision,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Phase {
+    /// The node has not started, so nothing is published.
+    #[default]
+    Loading,
+    Running,
+    /// Clients are refused. They cannot renew their leases and TTLs, so none expires.
+    Leaving,
+}
+
+/// The result of a change that was not refused.
+#[derive(Debug)]
+pub(crate) struct Applied {
+    pub(crate) state: DesiredState,
+    /// The change survives a restart once this revision is saved. For a heartbeat that changes
+    /// nothing, it is the revision in which its lease or check last changed.
+    pub(crate) revision: Revision,
+}
+
+/// A check that the agent has to run.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Probe<'a> {
+    pub(crate) id: ProbeId,
+    pub(crate) plan: &'a CheckPlan,
+    /// None for a check of the node.
+    pub(crate) service: Option<&'a Service>,
+}
+
+impl DesiredState {
+    /// Returns the number of this version. It grows when the record or the state file may change.
+    pub(crate) const fn revision(&self) -> Revision {
+        self.revision
+    }
+
+    pub(crate) const fn tags(&self) -> &BTreeMap<String, String> {
+        &self.tags
+    }
+
+    /// Returns the checks that have an id, each with its service unless it applies to the node.
+    pub(crate) fn checks(&self) -> Vec<(Option<&Service>, &Check)> {
+        let mut checks: Vec<_> = self.node_checks.values().map(|check| (None, check)).collect();
+        for service in self.services.values() {
+            let Some(active) = service.active() else { continue };
+            checks.extend(service.checks.values().map(|check| (Some(&active.definition), check)));
+        }
+        checks
+    }
+
+    /// Returns the checks that the agent has to run.
+    pub(crate) fn probes(&self) -> Vec<Probe<'_>> {
+        let mut probes = Vec::new();
+        for check in self.node_checks.values() {
+            probes.extend(Probe::of(check, None));
+        }
+        for service in self.services.values() {
+            // All registrations of a service have the same address and port.
+            let Some(active) = service.active() else { continue };
+            for check in service.all_checks() {
+                probes.extend(Probe::of(check, Some(&active.definition)));
+            }
+        }
+        probes
+    }
+
+    /// Returns when [`expire`](Self::expire) must be called next.
+    pub(crate) fn next_deadline(&self) -> Option<RunTime> {
+        if self.phase == Phase::Leaving {
+            return None;
+        }
+        let of_node = self.node_checks.values().filter_map(Check::ttl_deadline);
+        of_node.chain(self.services.values().filter_map(|service| service.next_deadline())).min()
+    }
+
+    /// The node has started, and publishes the record.
+    pub(crate) const fn start(&mut self) {
+        self.phase = Phase::Running;
+    }
+
+    /// The agent begins to leave its cluster.
+    pub(crate) const fn leave(&mut self) {
+        self.phase = Phase::Leaving;
+    }
+
+    /// Returns the state after a change.
+    pub(crate) fn apply(&self, change: Change, now: RunTime) -> Result<Applied, Refusal> {
+        if self.phase == Phase::Leaving {
+            return Err(Refusal::Leaving);
+        }
+        let step = self.step(now);
+        let mut state = self.clone();
+        let revision = state.edit(change, step)?;
+        if revision == step.revision {
+            state.finish(step);
+            state.check_limits()?;
+        }
+        Ok(Applied { state, revision })
+    }
+
+    /// Takes the result of a probe. The result is dropped if its check has been replaced.
+    pub(crate) fn report(&mut self, probe: ProbeId, result: CheckResult, now: RunTime) {
+        let step = self.step(now);
+        let Some((subject, check)) = self.probe_mut(probe) else { return };
+        let before = check.result.health;
+        check.report(result, step);
+        if check.revision != step.revision {
+            return;
+        }
+        let CheckResult { health, output, .. } = &check.result;
+        match health {
+            Health::Starting => {
+                tracing::info!("{subject} has not passed its health check yet: {output}");
+            }
+            _ if *health == before => {}
+            Health::Passing | Health::Presumed => tracing::info!("{subject} is healthy"),
+            Health::Warning => tracing::warn!("{subject} has a health check warning: {output}"),
+            Health::Critical => tracing::warn!("{subject} failed its health check: {output}"),
+        }
+        self.finish(step);
+    }
+
+    /// Handles the leases, TTLs and deregistrations that are due.
+    pub(crate) fn expire(&mut self, now: RunTime) {
+        if self.next_deadline().is_none_or(|deadline| deadline > now) {
+            return;
+        }
+        let step = self.step(now);
+        for check in self.node_checks.values_mut() {
+            check.expire_ttl(step);
+        }
+        for (id, service) in &mut self.services {
+            if service.next_deadline().is_some_and(|deadline| deadline <= now) {
+                Arc::make_mut(service).expire(id, step);
+            }
+        }
+        self.finish(step);
+    }
+
+    const fn step(&self, now: RunTime) -> Step {
+        Step { now, revision: self.revision.next() }
+    }
+
+    /// Completes an input that has changed the state.
+    fn finish(&mut self, step: Step) {
+        self.services.retain(|_, service| !service.is_empty());
+        self.revision = step.revision;
+    }
+
+    /// Returns the check of a probe, and what the log calls its subject.
+    fn probe_mut(&mut self, probe: ProbeId) -> Option<(String, &mut Check)> {
+        for check in self.node_checks.values_mut() {
+            if check.probe_id == probe {
+                return Some(("this node".to_owned(), check));
+            }
+        }
+        for (id, service) in &mut self.services {
+            let Some(index) = service.all_checks().position(|check| check.probe_id == probe) else {
+                continue;
+            };
+            let check = Arc::make_mut(service).all_checks_mut().nth(index)?;
+            return Some((format!("the service {id}"), check));
+        }
+        None
+    }
+}
+
+impl<'a> Probe<'a> {
+    fn of(check: &'a Check, service: Option<&'a Service>) -> Option<Self> {
+        let CheckKind::Probe(plan) = check.kind() else { return None };
+        Some(Self { id: check.probe_id, plan, service })
+    }
+}

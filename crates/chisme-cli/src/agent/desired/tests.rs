@@ -1,0 +1,314 @@
+//! What the property test in `registry` leaves out: overlapping versions, limits, and damaged files.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use chisme::{MAX_RECORD_BYTES, Service, ServiceStatus};
+use serde_json::{Value, json};
+
+use super::change::{
+    Change, MAX_CHECKS, MAX_LEASES, NewCheck, OtherChecks, Refusal, Scope, StatusLifetime,
+};
+use super::check::{CheckDefinition, CheckKind, CheckResult, Health};
+use super::record::Detail;
+use super::state::DesiredState;
+use super::step::RunTime;
+use crate::api::services::Offer;
+
+#[derive(Clone, Default)]
+struct Host {
+    state: DesiredState,
+    now: RunTime,
+}
+
+impl Host {
+    fn new() -> Self {
+        let mut host = Self::default();
+        host.state.start();
+        host
+    }
+
+    /// Restarts with this state file, and with a configuration file that has the service `file`.
+    fn restarted(saved: &[u8]) -> (Self, Vec<String>) {
+        let loaded = DesiredState::from_file(saved);
+        let mut host = Self { state: loaded.state, now: RunTime::default() };
+        let services = [("file".to_owned(), offer(json!({ "port": 1 })))].into();
+        host.apply(Change::Configure { tags: BTreeMap::new(), services });
+        host.state.start();
+        (host, loaded.lost)
+    }
+
+    fn try_apply(&mut self, change: Change) -> Result<(), Refusal> {
+        self.state = self.state.apply(change, self.now)?.state;
+        Ok(())
+    }
+
+    #[track_caller]
+    fn apply(&mut self, change: Change) {
+        self.try_apply(change).expect("it is accepted");
+    }
+
+    fn register(&mut self, id: &str, owner: &str, body: Value) -> Result<(), Refusal> {
+        self.try_apply(Change::Register { id: id.into(), offer: offer(body), owner: owner.into() })
+    }
+
+    fn set_status(&mut self, id: &str, status: ServiceStatus) {
+        let lifetime = StatusLifetime::Permanent;
+        self.apply(Change::SetStatus { id: id.to_owned(), status, lifetime, owner: None });
+    }
+
+    /// Gives this result to each probe with this target.
+    fn report(&mut self, target: &str, health: Health) {
+        for probe in self.state.clone().probes() {
+            if probe.plan.target.to_string() == target {
+                self.state.report(probe.id, CheckResult::new(health, "x".repeat(200)), self.now);
+            }
+        }
+    }
+
+    fn wait(&mut self, seconds: u64) {
+        self.now = self.now + Duration::from_secs(seconds);
+        self.state.expire(self.now);
+    }
+
+    fn services(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+        for (id, service) in self.state.record(Detail::Full).services {
+            lines.push(format!("{id} {} {}", service.status, service.version).trim().to_owned());
+        }
+        lines
+    }
+
+    fn file(&self) -> Vec<u8> {
+        self.state.to_file().expect("there is something to save")
+    }
+}
+
+fn offer(body: Value) -> Offer {
+    serde_json::from_value(body).expect("valid")
+}
+
+fn ttl_check(id: &str, health: Health) -> NewCheck {
+    let kind = CheckKind::Ttl(Duration::from_secs(3_600));
+    NewCheck { definition: CheckDefinition::new(id.to_owned(), kind), health }
+}
+
+fn version(number: u8) -> Value {
+    let check = json!({ "target": format!("exec:v{number}") });
+    json!({ "port": 80, "ttl": "10s", "version": number.to_string(), "check": check })
+}
+
+#[test]
+fn new_version_takes_over_when_its_check_passes() {
+    let mut host = Host::new();
+    host.register("web", "old", version(1)).expect("accepted");
+    host.report("exec:v1", Health::Passing);
+    host.register("web", "new", version(2)).expect("accepted");
+    host.report("exec:v2", Health::Critical);
+    assert_eq!(host.services(), ["web running 1"]);
+
+    host.report("exec:v2", Health::Passing);
+    host.register("web", "old", version(1)).expect("a renewal");
+    assert_eq!(host.services(), ["web running 2"]);
+    host.apply(Change::Deregister { id: "web".to_owned(), owner: Some("new".to_owned()) });
+    assert_eq!(host.services(), ["web running 1"]);
+}
+
+#[test]
+fn new_version_that_never_starts_does_not_hide_a_failure() {
+    let mut host = Host::new();
+    host.register("web", "old", version(1)).expect("accepted");
+    host.report("exec:v1", Health::Passing);
+    host.wait(5);
+    host.register("web", "new", version(2)).expect("accepted");
+    host.report("exec:v1", Health::Critical);
+    assert_eq!(host.services(), ["web failing 1"]);
+    host.wait(5);
+    assert_eq!(host.services(), ["web starting 2"]);
+}
+
+#[test]
+fn service_runs_only_while_none_of_its_checks_fails() {
+    let mut host = Host::new();
+    let checks = json!([{ "target": "exec:one" }, { "target": "exec:two" }]);
+    host.register("web", "", json!({ "port": 80, "checks": checks })).expect("accepted");
+    for (target, health, status) in [
+        ("exec:one", Health::Passing, "web starting"),
+        ("exec:two", Health::Warning, "web warning"),
+        ("exec:one", Health::Critical, "web failing"),
+        ("exec:two", Health::Passing, "web failing"),
+        ("exec:one", Health::Passing, "web running"),
+    ] {
+        host.report(target, health);
+        assert_eq!(host.services(), [status]);
+    }
+}
+
+#[test]
+fn results_do_not_move_to_another_port() {
+    let mut host = Host::new();
+    let at = |port: u16| json!({ "port": port, "check": { "target": "port" } });
+    host.register("web", "", at(80)).expect("accepted");
+    host.report("port", Health::Passing);
+    let late = host.state.probes()[0].id;
+    host.register("web", "", at(81)).expect("accepted");
+    host.state.report(late, CheckResult::new(Health::Passing, ""), host.now);
+    assert_eq!(host.services(), ["web starting"]);
+}
+
+#[test]
+fn service_that_stays_critical_is_deregistered_after_at_least_a_minute() {
+    let mut host = Host::new();
+    let mut check = ttl_check("beat", Health::Critical);
+    check.definition.deregister_after = Some(Duration::from_secs(1));
+    let (service, checks) = (Service::new("web", 80), vec![check]);
+    let register = Change::RegisterWithChecks { service, checks, others: OtherChecks::Keep };
+    host.apply(register.clone());
+    host.wait(59);
+    host.apply(register);
+    assert_eq!(host.services(), ["web failing"]);
+    host.wait(1);
+    assert_eq!(host.services(), [""; 0]);
+}
+
+#[test]
+fn heartbeat_with_a_new_note_changes_nothing() {
+    let mut host = Host::new();
+    host.apply(Change::PutCheck(Scope::Node, ttl_check("beat", Health::Passing)));
+    let before = host.clone();
+    let result = CheckResult::new(Health::Passing, "alive at 12:00");
+    host.apply(Change::UpdateTtl { id: "beat".to_owned(), result });
+    assert_eq!(host.state.checks()[0].1.result.output, "alive at 12:00");
+    assert_eq!((host.state.revision(), host.file()), (before.state.revision(), before.file()));
+}
+
+#[test]
+fn checks_and_leases_are_limited() {
+    let mut host = Host::new();
+    let checks = vec![json!({ "target": "port" }); MAX_CHECKS];
+    host.register("web", "", json!({ "port": 80, "checks": checks })).expect("at the limit");
+    let check = Change::PutCheck(Scope::Node, ttl_check("beat", Health::Passing));
+    assert_eq!(host.try_apply(check), Err(Refusal::TooManyChecks));
+    host.apply(Change::StartMaintenance { scope: Scope::Node, reason: String::new() });
+
+    let leased = json!({ "port": 81, "ttl": "10s" });
+    for owner in 0..MAX_LEASES {
+        host.register("db", &owner.to_string(), leased.clone()).expect("within the limit");
+    }
+    assert_eq!(host.register("db", "last", leased), Err(Refusal::TooManyLeases("db".to_owned())));
+}
+
+#[test]
+fn reasons_never_make_the_record_too_large() {
+    let mut host = Host::new();
+    for number in 0..400 {
+        let body = json!({ "port": 80, "check": { "target": "port" } });
+        host.register(&format!("s{number}"), "", body).expect("accepted");
+    }
+    host.report("port", Health::Critical);
+    let record = host.state.record(Detail::Full);
+    assert!((MAX_RECORD_BYTES / 2..MAX_RECORD_BYTES).contains(&record.encoded_len()));
+    assert!(record.services.values().all(|service| service.status == ServiceStatus::Starting));
+}
+
+#[test]
+fn longest_duration_survives_a_restart() {
+    let (mut host, _) = Host::restarted(&Host::with_everything().file());
+    let long = "9999999999y9999999999y";
+    let check = json!({ "target": "port", "interval": long, "timeout": long });
+    host.register("odd", "", json!({ "port": 1, "ttl": long, "check": check })).expect("accepted");
+    let (restarted, lost) = Host::restarted(&host.file());
+    assert_eq!((restarted.services(), lost), (host.services(), Vec::new()));
+}
+
+impl Host {
+    /// Has a tag, a passing check of the node, and services in each kind of state.
+    fn with_everything() -> Self {
+        let mut host = Self::new();
+        let services = [("file".to_owned(), offer(json!({ "port": 1 })))].into();
+        host.apply(Change::Configure { tags: BTreeMap::new(), services });
+        host.set_status("file", ServiceStatus::Draining);
+        host.apply(Change::ReplaceTags([("zone".to_owned(), "a".to_owned())].into()));
+        host.apply(Change::PutCheck(Scope::Node, ttl_check("disk", Health::Passing)));
+        host.register("plain", "", json!({ "port": 2 })).expect("accepted");
+        host.register("leased", "a", json!({ "port": 3, "ttl": "10s" })).expect("accepted");
+        let scope = Scope::Service("leased".to_owned());
+        host.apply(Change::StartMaintenance { scope, reason: String::new() });
+        host
+    }
+}
+
+/// Changes the first line that contains `text`.
+fn damage(file: &[u8], text: &str) -> Vec<u8> {
+    let file = str::from_utf8(file).expect("text");
+    assert!(file.contains(text), "{file}");
+    file.replacen(text, &text.to_uppercase(), 1).into_bytes()
+}
+
+#[test]
+fn any_damaged_byte_costs_at_most_one_entry_and_starts_nothing() {
+    let host = Host::with_everything();
+    let file = host.file();
+    for position in 0..file.len() {
+        for byte in [file[position] ^ 1, b'\n', 0xff] {
+            let mut damaged = file.clone();
+            damaged[position] = byte;
+            let (restarted, lost) = Host::restarted(&damaged);
+            assert!(lost.len() <= 1, "{position}: {lost:?}");
+            let services = restarted.services();
+            if lost.is_empty() {
+                assert_eq!(restarted.file(), file, "{position}");
+            }
+            if lost.iter().all(|lost| !lost.contains("plain") && !lost.contains("disk")) {
+                assert!(services.contains(&"plain running".to_owned()), "{position}: {services:?}");
+            }
+            let mut running = services.iter().filter(|line| line.contains("running"));
+            assert!(running.all(|line| line == "plain running"), "{position}: {services:?}");
+        }
+    }
+}
+
+#[test]
+fn truncated_file_loses_only_its_end_and_starts_nothing() {
+    let file = Host::with_everything().file();
+    let first_line = file.iter().position(|byte| *byte == b'\n').expect("a line");
+    for length in 0..file.len() {
+        let (restarted, lost) = Host::restarted(&file[..length]);
+        let services = restarted.services();
+        assert!(services[0] == "file failing" || services[0] == "file draining", "{services:?}");
+        assert_eq!(lost == ["an unknown number of entries"], length < first_line);
+    }
+}
+
+#[test]
+fn damaged_node_check_fails_all_services_until_it_is_replaced() {
+    let (mut host, lost) =
+        Host::restarted(&damage(&Host::with_everything().file(), "node_check\""));
+    assert_eq!(lost, ["the node's check disk"]);
+    assert_eq!(host.services(), ["file draining", "leased paused", "plain failing"]);
+
+    (host, _) = Host::restarted(&host.file());
+    assert_eq!(host.state.lost_checks().len(), 1, "a second restart does not forget it");
+    host.apply(Change::PutCheck(Scope::Node, ttl_check("disk", Health::Passing)));
+    assert_eq!(host.services(), ["file draining", "leased paused", "plain running"]);
+}
+
+#[test]
+fn damaged_maintenance_outlasts_a_lease_renewal() {
+    let (mut host, lost) = Host::restarted(&damage(&Host::with_everything().file(), "owner"));
+    assert_eq!(lost, ["the service leased"]);
+    host.register("leased", "a", json!({ "port": 3, "ttl": "10s" })).expect("accepted");
+    assert_eq!(host.services(), ["file draining", "leased failing", "plain running"]);
+    host.apply(Change::EndMaintenance(Scope::Service("leased".to_owned())));
+    assert_eq!(host.services(), ["file draining", "leased running", "plain running"]);
+}
+
+#[test]
+fn damaged_drain_is_not_undone_by_the_configuration_file() {
+    let (mut host, lost) = Host::restarted(&damage(&Host::with_everything().file(), "draining"));
+    assert_eq!(lost, ["the service file"]);
+    assert_eq!(host.services()[0], "file failing");
+    host.set_status("file", ServiceStatus::Running);
+    assert_eq!(host.services()[0], "file running");
+    assert_eq!(host.state.lost_checks(), [""; 0]);
+}

@@ -1,0 +1,112 @@
+//! The handle through which the rest of the agent changes and reads the desired state.
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use chisme::Cluster;
+use tokio::sync::{mpsc, oneshot, watch};
+
+use super::clock::RunClock;
+use super::probes::Probes;
+use super::store::Store;
+pub(crate) use super::task::RegistryError;
+use super::task::{Request, Task};
+use crate::agent::checks::tcp::Dialer;
+use crate::agent::desired::change::Change;
+use crate::agent::desired::record::Detail;
+use crate::agent::desired::state::DesiredState;
+use crate::agent::desired::step::Revision;
+
+/// The maximum number of requests that wait for the task. Further clients wait in their handlers.
+const MAX_QUEUED_REQUESTS: usize = 64;
+
+const TASK_RUNS: &str = "the task outlives its handles";
+
+/// The tags, services and health checks of the agent's node. Clones share them.
+#[derive(Clone)]
+pub(crate) struct Registry {
+    requests: mpsc::Sender<Request>,
+    state: watch::Receiver<Arc<DesiredState>>,
+    store: Store,
+}
+
+impl Registry {
+    /// Starts the task that owns `state` on the current runtime, and the thread that saves it at
+    /// `path`. The node must have started with the full record of `state`.
+    ///
+    /// # Errors
+    /// If the system cannot start a thread.
+    pub(crate) fn start(
+        cluster: Cluster,
+        mut state: DesiredState,
+        path: PathBuf,
+        dialer: Dialer,
+    ) -> io::Result<Self> {
+        state.start();
+        let state = Arc::new(state);
+        let store = Store::start(path, Arc::clone(&state))?;
+        let (sender, requests) = mpsc::channel(MAX_QUEUED_REQUESTS);
+        let task = Task {
+            probes: Probes::new(cluster.clone(), dialer),
+            cluster,
+            published: state.record(Detail::Full),
+            state: watch::Sender::new(state),
+            requests,
+            store: store.clone(),
+            clock: RunClock::start(),
+        };
+        let registry = Self { requests: sender, state: task.state.subscribe(), store };
+        tokio::spawn(task.run());
+        Ok(registry)
+    }
+
+    /// Returns the present state.
+    pub(crate) fn state(&self) -> Arc<DesiredState> {
+        Arc::clone(&self.state.borrow())
+    }
+
+    /// Applies a change, and waits until it would survive a restart of the agent.
+    ///
+    /// If the future is dropped, the change is either applied completely or not at all.
+    pub(crate) async fn apply(&self, change: Change) -> Result<(), RegistryError> {
+        let revision = self.submit(change).await?;
+        Ok(self.store.saved(revision).await?)
+    }
+
+    /// Like [`apply`](Self::apply), but does not wait for the disk.
+    pub(crate) async fn submit(&self, change: Change) -> Result<Revision, RegistryError> {
+        let (answer, result) = oneshot::channel();
+        self.requests.send(Request::Apply(Box::new(change), answer)).await.expect(TASK_RUNS);
+        result.await.expect(TASK_RUNS)
+    }
+
+    /// Refuses all further changes. Probes keep running.
+    pub(crate) async fn leave(&self) {
+        let (answer, done) = oneshot::channel();
+        self.requests.send(Request::Leave(answer)).await.expect(TASK_RUNS);
+        done.await.expect(TASK_RUNS);
+    }
+
+    /// Refuses all further changes, and saves the state for the next start.
+    pub(crate) async fn close(&self) {
+        self.leave().await;
+        if let Err(error) = self.store.flush().await {
+            tracing::error!("the latest changes to tags and services are lost: {error}");
+        }
+    }
+
+    /// Keeps the state file at `path` from now on, and writes it again if it is missing.
+    pub(crate) fn keep_saved_at(&self, path: PathBuf) {
+        self.store.keep_at(path);
+    }
+
+    /// Returns what is wrong at this moment, as text for the operator.
+    pub(crate) fn problems(&self) -> Vec<String> {
+        let mut problems = self.state().lost_checks();
+        if let Some(error) = self.store.error() {
+            problems.push(format!("tags and services may not survive a restart: {error}"));
+        }
+        problems
+    }
+}

@@ -1,0 +1,19 @@
+//! Owns the desired state: runs its checks and timers, publishes its record, and saves it.
+//!
+//! | file | subject |
+//! |---|---|
+//! | `restore` | loads the state file and applies the configuration file, before the node starts |
+//! | `handle` | the [`Registry`](handle::Registry), through which the APIs change and read the state |
+//! | `task` | the task that owns the state, and is the only writer of its record |
+//! | `probes` | keeps one task running for each probe |
+//! | `store` | the thread that writes the state file |
+//! | `clock` | a clock that stands still while the agent is frozen |
+
+mod clock;
+pub(crate) mod handle;
+mod probes;
+pub(crate) mod restore;
+mod store;
+mod task;
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,72 @@
+//! Keeps one task running for each probe of the desired state.
+
+use std::collections::BTreeMap;
+
+use chisme::{Cluster, Service};
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+
+use crate::agent::checks::published::PublishedPort;
+use crate::agent::checks::schedule;
+use crate::agent::checks::tcp::Dialer;
+use crate::agent::desired::change::MAX_CHECKS;
+use crate::agent::desired::check::{CheckResult, ProbeId};
+use crate::agent::desired::state::Probe;
+
+pub(super) type Report = (ProbeId, CheckResult);
+
+pub(super) struct Probes {
+    cluster: Cluster,
+    dialer: Dialer,
+    running: BTreeMap<ProbeId, Running>,
+    sender: mpsc::Sender<Report>,
+    reports: mpsc::Receiver<Report>,
+}
+
+struct Running {
+    /// The address and port of the service, which the probe verifies.
+    place: Option<(String, u16)>,
+    /// Dropping it ends the probe.
+    _task: JoinSet<()>,
+}
+
+impl Probes {
+    pub(super) fn new(cluster: Cluster, dialer: Dialer) -> Self {
+        let (sender, reports) = mpsc::channel(MAX_CHECKS);
+        Self { cluster, dialer, running: BTreeMap::new(), sender, reports }
+    }
+
+    /// Starts the probes that are new, and stops those that are no longer wanted.
+    pub(super) fn run(&mut self, wanted: Vec<Probe<'_>>) {
+        let mut old = std::mem::take(&mut self.running);
+        for probe in wanted {
+            let running = match old.remove(&probe.id) {
+                Some(running) if running.place == probe.service.map(place) => running,
+                _ => self.start(probe),
+            };
+            self.running.insert(probe.id, running);
+        }
+    }
+
+    /// Waits for a result that differs from the probe's last one, and returns all that have
+    /// arrived. Cancel safe.
+    pub(super) async fn reports(&mut self) -> Vec<Report> {
+        let mut reports = Vec::new();
+        self.reports.recv_many(&mut reports, MAX_CHECKS).await;
+        reports
+    }
+
+    fn start(&self, probe: Probe<'_>) -> Running {
+        let Probe { id, plan, service } = probe;
+        let port = service.map(|service| PublishedPort::new(self.cluster.clone(), service.clone()));
+        let sender = self.sender.clone();
+        let report = async move |result| _ = sender.send((id, result)).await;
+        let mut task = JoinSet::new();
+        task.spawn(schedule::repeat(plan.clone(), self.dialer.clone(), port, report));
+        Running { place: service.map(place), _task: task }
+    }
+}
+
+fn place(service: &Service) -> (String, u16) {
+    (service.address.clone(), service.port)
+}

@@ -1,0 +1,80 @@
+//! Restores the desired state before the node starts: loads the state file, and then applies the
+//! configuration file as a reload does.
+//!
+//! The state file is in the runtime directory, which a restart of the host normally clears.
+
+use std::fs::File;
+use std::io::{self, ErrorKind, Read};
+use std::path::Path;
+
+use anyhow::bail;
+use chisme_terminal::{UsageError, system};
+
+use crate::agent::desired::change::Change;
+use crate::agent::desired::saved::Loaded;
+use crate::agent::desired::state::DesiredState;
+use crate::agent::desired::step::RunTime;
+use crate::config::settings::Settings;
+use crate::process::home_dir::tilde;
+
+/// Reading stops here. The limits of checks, leases and the record keep a state file smaller.
+const MAX_FILE_BYTES: u64 = 64 * 1024 * 1024;
+
+/// The desired state with which an agent starts.
+#[derive(Debug)]
+pub(crate) struct Restored {
+    pub(crate) state: DesiredState,
+    /// What could not be restored, in words for the operator.
+    pub(crate) notices: Vec<String>,
+}
+
+/// Returns the change that applies the tags and services of the configuration file.
+///
+/// # Errors
+/// If even an agent without other services would refuse the change.
+pub(crate) fn configuration(settings: &Settings) -> Result<Change, UsageError> {
+    let file = &settings.sources.file;
+    let change = Change::Configure { tags: file.tags.clone(), services: settings.services.clone() };
+    match DesiredState::default().apply(change.clone(), RunTime::default()) {
+        Ok(_) => Ok(change),
+        Err(refusal) => {
+            Err(UsageError::new(format!("`service` in {}: {refusal}", tilde(&file.path))))
+        }
+    }
+}
+
+/// Loads the state file at `path`, and applies the [`configuration`].
+///
+/// # Errors
+/// If the file exists but cannot be read. An agent that started anyway would overwrite it.
+pub(crate) fn restore(path: &Path, configuration: Change) -> anyhow::Result<Restored> {
+    let Loaded { mut state, lost } = match read(path) {
+        Ok(file) => DesiredState::from_file(&file),
+        Err(error) if error.kind() == ErrorKind::NotFound => Loaded::default(),
+        Err(error) => bail!(
+            "cannot read the saved tags and services: {}: {}; repair the file, or delete it to start without them",
+            path.display(),
+            system(&error)
+        ),
+    };
+    let mut notices = Vec::new();
+    if !lost.is_empty() {
+        notices.push(format!("{} is damaged: cannot restore {}", path.display(), lost.join(", ")));
+    }
+    match state.apply(configuration, RunTime::default()) {
+        Ok(applied) => state = applied.state,
+        Err(refusal) => notices.push(format!(
+            "the configuration file was not applied, because it does not fit beside the saved tags and services ({refusal}): make room, and send SIGHUP"
+        )),
+    }
+    for problem in notices.iter().chain(&state.lost_checks()) {
+        tracing::error!("{problem}");
+    }
+    Ok(Restored { state, notices })
+}
+
+fn read(path: &Path) -> io::Result<Vec<u8>> {
+    let mut content = Vec::new();
+    File::open(path)?.take(MAX_FILE_BYTES).read_to_end(&mut content)?;
+    Ok(content)
+}

@@ -1,0 +1,198 @@
+//! Writes the state file on a thread of its own, so that a slow disk delays only the requests that
+//! wait for their confirmation.
+//!
+//! Each write replaces the whole file with the latest state. A change that a client waits for is
+//! written at once. Other changes, such as check results, are collected while they keep coming.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use chisme_terminal::system;
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use crate::agent::desired::state::DesiredState;
+use crate::agent::desired::step::Revision;
+use crate::agent::timeout::within;
+
+/// The pause after a write doubles within these limits while changes keep coming or writes fail.
+/// A single check result is thus saved at once, and a thousand cause only a few writes.
+const MIN_PAUSE: Duration = Duration::from_millis(100);
+const MAX_PAUSE: Duration = Duration::from_secs(2);
+
+/// How long a client waits for the disk. `chisme run` can still renew its lease afterwards.
+const SAVE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A handle to the thread that writes the state file. The thread ends with the last handle.
+#[derive(Clone, Debug)]
+pub(super) struct Store {
+    wanted: watch::Sender<Wanted>,
+    progress: watch::Receiver<Progress>,
+}
+
+/// Why a change is not in the state file yet.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(crate) enum SaveError {
+    #[error("cannot write {}: {reason}", path.display())]
+    Write { path: PathBuf, reason: String },
+    #[error("the disk has not completed the write within {SAVE_TIMEOUT:?}")]
+    Timeout,
+}
+
+#[derive(Clone, Debug)]
+struct Wanted {
+    state: Arc<DesiredState>,
+    path: PathBuf,
+    /// How often somebody has asked for a write without a pause.
+    flushes: u64,
+}
+
+#[derive(Debug, Default)]
+struct Progress {
+    saved: Revision,
+    /// The value of [`Wanted::flushes`] when the last write began.
+    flushes: u64,
+    /// Why the last write has failed.
+    error: Option<SaveError>,
+}
+
+impl Store {
+    /// Starts the thread, which first saves `state`.
+    pub(super) fn start(path: PathBuf, state: Arc<DesiredState>) -> io::Result<Self> {
+        let (wanted, changes) = watch::channel(Wanted { state, path, flushes: 0 });
+        let (reporter, progress) = watch::channel(Progress::default());
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
+        let thread = std::thread::Builder::new().name("store".to_owned());
+        thread.spawn(move || runtime.block_on(keep_saved(changes, reporter)))?;
+        Ok(Self { wanted, progress })
+    }
+
+    /// Saves a new revision of the state soon.
+    pub(super) fn save(&self, state: Arc<DesiredState>) {
+        self.wanted.send_modify(|wanted| wanted.state = state);
+    }
+
+    /// Keeps the file at `path` from now on, and writes it again if it is missing or damaged.
+    pub(super) fn keep_at(&self, path: PathBuf) {
+        self.wanted.send_modify(|wanted| wanted.path = path);
+    }
+
+    /// Waits until the file has this revision, which must have been passed to [`save`](Self::save).
+    ///
+    /// # Errors
+    /// [`SaveError`] if a write fails or takes too long. The thread keeps trying.
+    pub(super) async fn saved(&self, revision: Revision) -> Result<(), SaveError> {
+        if self.progress.borrow().saved >= revision {
+            return Ok(());
+        }
+        let flushed = self.flush().await;
+        // An earlier write may have included the revision.
+        if self.progress.borrow().saved >= revision { Ok(()) } else { flushed }
+    }
+
+    /// Brings the file up to date now. The errors are those of [`saved`](Self::saved).
+    pub(super) async fn flush(&self) -> Result<(), SaveError> {
+        let mut number = 0;
+        self.wanted.send_modify(|wanted| {
+            wanted.flushes += 1;
+            number = wanted.flushes;
+        });
+        let mut progress = self.progress.clone();
+        let written = progress.wait_for(|progress| progress.flushes >= number);
+        let Some(progress) = within(SAVE_TIMEOUT, written).await else {
+            return Err(SaveError::Timeout);
+        };
+        match &progress.expect("the thread outlives its handles").error {
+            Some(error) => Err(error.clone()),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the error of the last write, if that has failed.
+    pub(super) fn error(&self) -> Option<SaveError> {
+        self.progress.borrow().error.clone()
+    }
+}
+
+impl Progress {
+    fn add(&mut self, written: &Wanted, result: io::Result<()>) {
+        self.flushes = written.flushes;
+        let Err(error) = result else {
+            self.saved = written.state.revision();
+            if self.error.take().is_some() {
+                tracing::info!("the tags and services are saved again");
+            }
+            return;
+        };
+        let error = SaveError::Write { path: written.path.clone(), reason: system(&error) };
+        if self.error.is_none() {
+            tracing::error!("tags and services may not survive a restart, retrying: {error}");
+        }
+        self.error = Some(error);
+    }
+}
+
+async fn keep_saved(mut wanted: watch::Receiver<Wanted>, progress: watch::Sender<Progress>) {
+    let mut pause = MIN_PAUSE;
+    let mut last_path = wanted.borrow().path.clone();
+    loop {
+        let written = wanted.borrow_and_update().clone();
+        let result = update_file(&written.path, written.state.to_file());
+        let has_failed = result.is_err();
+        if !has_failed && written.path != last_path {
+            // An agent that later starts in the old directory must not find an outdated file.
+            _ = fs::remove_file(&last_path);
+            last_path.clone_from(&written.path);
+        }
+        progress.send_modify(|progress| progress.add(&written, result));
+
+        let mut flushes = wanted.clone();
+        match timeout(pause, flushes.wait_for(|wanted| wanted.flushes > written.flushes)).await {
+            Ok(Ok(_)) => continue,
+            Ok(Err(_)) => return,
+            Err(_) => {}
+        }
+        if has_failed || wanted.has_changed().unwrap_or(false) {
+            pause = (2 * pause).min(MAX_PAUSE);
+            continue;
+        }
+        pause = MIN_PAUSE;
+        if wanted.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Gives the file this content, or removes it. Writes nothing if the file is up to date.
+fn update_file(path: &Path, content: Option<Vec<u8>>) -> io::Result<()> {
+    let Some(content) = content else {
+        return match fs::remove_file(path) {
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
+            _ => Ok(()),
+        };
+    };
+    let has_same_length = fs::metadata(path).is_ok_and(|file| file.len() == content.len() as u64);
+    if has_same_length && fs::read(path).is_ok_and(|present| present == content) {
+        return Ok(());
+    }
+    let unfinished = path.with_extension("new");
+    let written = write_durably(&unfinished, &content).and_then(|()| fs::rename(&unfinished, path));
+    if written.is_err() {
+        // Frees the space on a full disk.
+        _ = fs::remove_file(&unfinished);
+    }
+    written
+}
+
+/// Writes a file that only this user can read, because checks may contain passwords.
+fn write_durably(path: &Path, content: &[u8]) -> io::Result<()> {
+    let mut file =
+        File::options().write(true).create(true).truncate(true).mode(0o600).open(path)?;
+    file.write_all(content)?;
+    // Without this, a power loss can leave an empty file, which would count as damaged.
+    file.sync_data()
+}

@@ -1,0 +1,163 @@
+//! The task that owns the desired state. After each input it publishes the record, starts and
+//! stops probes, and hands the state to the store. It never waits for the disk.
+
+use std::sync::Arc;
+
+use chisme::{ChangeError, Cluster, Record};
+use chisme_proto::RecordEdit;
+use tokio::sync::{mpsc, oneshot, watch};
+
+use super::clock::RunClock;
+use super::probes::Probes;
+use super::store::{SaveError, Store};
+use crate::agent::desired::change::{Change, Refusal};
+use crate::agent::desired::record::Detail;
+use crate::agent::desired::state::{Applied, DesiredState};
+use crate::agent::desired::step::{Revision, RunTime};
+use crate::process::panics::{self, Panicked};
+
+/// Why a change was not confirmed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RegistryError {
+    /// Nothing has changed.
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    /// Nothing has changed.
+    #[error(transparent)]
+    Panicked(#[from] Panicked),
+    #[error(
+        "the change has taken effect, but would not survive a restart of the agent yet: {0}; the agent keeps trying to save it"
+    )]
+    NotSaved(#[from] SaveError),
+}
+
+pub(super) enum Request {
+    /// The answer is the revision that must be saved to confirm the change.
+    Apply(Box<Change>, oneshot::Sender<Result<Revision, RegistryError>>),
+    Leave(oneshot::Sender<()>),
+}
+
+pub(super) struct Task {
+    pub(super) cluster: Cluster,
+    /// Handles read the state from here.
+    pub(super) state: watch::Sender<Arc<DesiredState>>,
+    /// What this task last gave the node, so that it can send only the differences. The node's own
+    /// record also has the candidates of leader elections, which must stay.
+    pub(super) published: Record,
+    pub(super) requests: mpsc::Receiver<Request>,
+    pub(super) probes: Probes,
+    pub(super) store: Store,
+    pub(super) clock: RunClock,
+}
+
+impl Task {
+    /// Runs until the last handle is dropped.
+    pub(super) async fn run(mut self) {
+        self.probes.run(self.current().probes());
+        loop {
+            let deadline = self.current().next_deadline();
+            tokio::select! {
+                request = self.requests.recv() => match request {
+                    Some(request) => self.handle(request).await,
+                    None => return,
+                },
+                reports = self.probes.reports() => {
+                    self.update(|state, now| {
+                        for (probe, result) in reports {
+                            state.report(probe, result, now);
+                        }
+                    }).await;
+                }
+                () = self.clock.step_towards(deadline) => self.update(DesiredState::expire).await,
+            }
+        }
+    }
+
+    fn current(&self) -> Arc<DesiredState> {
+        Arc::clone(&self.state.borrow())
+    }
+
+    async fn handle(&mut self, request: Request) {
+        // The client may be gone. Its change is completed all the same.
+        match request {
+            Request::Apply(change, answer) => _ = answer.send(self.apply(*change).await),
+            Request::Leave(answer) => {
+                self.update(|state, _| state.leave()).await;
+                _ = answer.send(());
+            }
+        }
+    }
+
+    async fn apply(&mut self, change: Change) -> Result<Revision, RegistryError> {
+        let current = self.current();
+        let now = self.clock.now();
+        let Applied { state, revision } = panics::isolate(|| current.apply(change, now))??;
+        match self.publish(&state).await {
+            Ok(()) => self.commit(state),
+            // The candidates of leader elections have taken the room.
+            Err(ChangeError::Record(error)) => return Err(Refusal::Record(error).into()),
+            Err(_) => return Err(Refusal::Leaving.into()),
+        }
+        Ok(revision)
+    }
+
+    /// Handles an input that cannot be refused.
+    async fn update(&mut self, input: impl FnOnce(&mut DesiredState, RunTime)) {
+        let mut state = DesiredState::clone(&self.current());
+        input(&mut state, self.clock.now());
+        // If the node has stopped, the state still counts for the next start.
+        if let Err(ChangeError::Record(error)) = self.publish(&state).await {
+            tracing::error!("cannot publish the status of the services: {error}");
+        }
+        self.commit(state);
+    }
+
+    async fn publish(&mut self, state: &DesiredState) -> Result<(), ChangeError> {
+        if state.revision() == self.current().revision() {
+            return Ok(());
+        }
+        match self.send_to_node(state.record(Detail::Full)).await {
+            // The statuses matter more than their reasons.
+            Err(ChangeError::Record(_)) => {
+                self.send_to_node(state.record(Detail::StatusOnly)).await
+            }
+            result => result,
+        }
+    }
+
+    async fn send_to_node(&mut self, record: Record) -> Result<(), ChangeError> {
+        let edits = differences(&self.published, &record);
+        if !edits.is_empty() {
+            self.cluster.edit_record(RecordEdit::All(edits)).await?;
+            self.published = record;
+        }
+        Ok(())
+    }
+
+    fn commit(&mut self, state: DesiredState) {
+        let state = Arc::new(state);
+        let previous = self.state.send_replace(Arc::clone(&state));
+        if state.revision() != previous.revision() {
+            self.probes.run(state.probes());
+            self.store.save(state);
+        }
+    }
+}
+
+fn differences(old: &Record, new: &Record) -> Vec<RecordEdit> {
+    let mut edits = Vec::new();
+    if old.tags != new.tags {
+        edits.push(RecordEdit::SetTags(new.tags.clone()));
+    }
+    for id in old.services.keys() {
+        if !new.services.contains_key(id) {
+            edits.push(RecordEdit::Deregister(id.clone()));
+        }
+    }
+    for (id, service) in &new.services {
+        if old.services.get(id) != Some(service) {
+            edits.push(RecordEdit::Put(service.clone()));
+        }
+    }
+    edits
+}

@@ -1,0 +1,255 @@
+//! HTTP checks with a method, headers and a body, warnings, redirects, and host names.
+
+use std::fs;
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::sync::{Arc, Mutex};
+
+use serde_json::{Value, json};
+
+use super::fixtures::{AgentFixture, health, put, resolve};
+use crate::harness::http::Api;
+use crate::harness::http_agent::agent;
+use crate::harness::{Dns, Loopback, needs, until};
+
+/// A web server that records its requests. `/status/N` answers with this status, `/redirect/N/URL`
+/// redirects with it, and any other path answers with [`WebServer::status`].
+struct WebServer {
+    addr: SocketAddr,
+    status: Arc<Mutex<u16>>,
+    requests: Arc<Mutex<Vec<String>>>,
+}
+
+impl WebServer {
+    fn start(loopback: &Loopback) -> Self {
+        let listener = TcpListener::bind((loopback.ip(1), 0)).expect("a free port");
+        let addr = listener.local_addr().expect("bound");
+        let server = Self { addr, status: Arc::new(Mutex::new(200)), requests: Arc::default() };
+        let (status, requests) = (Arc::clone(&server.status), Arc::clone(&server.requests));
+        std::thread::spawn(move || {
+            for mut stream in listener.incoming().flatten() {
+                let Some(request) = read_request(&stream) else { continue };
+                let head = response_head(&request, *status.lock().expect("not poisoned"));
+                requests.lock().expect("not poisoned").push(request);
+                _ = write!(stream, "HTTP/1.1 {head}\r\nContent-Length: 0\r\n\r\n");
+            }
+        });
+        server
+    }
+
+    fn url(&self, path: &str) -> String {
+        format!("http://{}{path}", self.addr)
+    }
+
+    fn set_status(&self, status: u16) {
+        *self.status.lock().expect("not poisoned") = status;
+    }
+
+    /// Returns the first request with this request line.
+    fn request(&self, start: &str) -> Option<String> {
+        let requests = self.requests.lock().expect("not poisoned");
+        requests.iter().find(|request| request.starts_with(start)).cloned()
+    }
+}
+
+fn read_request(stream: &TcpStream) -> Option<String> {
+    let mut reader = BufReader::new(stream);
+    let mut request = String::new();
+    while !request.ends_with("\r\n\r\n") {
+        reader.read_line(&mut request).ok().filter(|length| *length > 0)?;
+    }
+    let length = request.lines().find_map(|line| line.strip_prefix("content-length: "));
+    let length = length.map_or(0, |length| length.parse().expect("a number"));
+    reader.take(length).read_to_string(&mut request).ok()?;
+    Some(request)
+}
+
+fn response_head(request: &str, default_status: u16) -> String {
+    let path = request.split(' ').nth(1).expect("a request line");
+    if let Some(status) = path.strip_prefix("/status/") {
+        return format!("{status} X");
+    }
+    match path.strip_prefix("/redirect/").and_then(|rest| rest.split_once('/')) {
+        Some((status, location)) => format!("{status} X\r\nLocation: {location}"),
+        None => format!("{default_status} X"),
+    }
+}
+
+/// Returns a check that a busy machine cannot fail.
+fn check(url: &str) -> Value {
+    json!({ "target": url, "interval": "400ms", "timeout": "1m" })
+}
+
+/// Waits until the service has this status, and a reason that contains this text.
+#[track_caller]
+fn expect_status(api: &Api, id: &str, status: &str, reason: &str) {
+    until(&format!("{id} is {status}: {reason}"), || {
+        let rows = api.get("/v1/services").json();
+        let mut services = rows.as_array().expect("a list").iter().map(|row| &row["service"]);
+        let Some(service) = services.find(|service| service["id"] == id) else { return false };
+        let found = service["metadata"]["check"].as_str().unwrap_or_default();
+        service["status"] == status && found.contains(reason)
+    });
+}
+
+#[test]
+fn file_and_both_apis_send_method_headers_and_body_and_keep_them_secret() {
+    let place = AgentFixture::new();
+    let server = WebServer::start(&place.loopback);
+    let config = place.path().join("agent.toml");
+    let text = format!(
+        "[[service]]\nname = 'file'\nport = 1\n[[service.checks]]\ntarget = 'exec:true'\ntimeout = '1m'\n\
+         [[service.checks]]\ntarget = '{}'\ntimeout = '1m'\nmethod = 'POST'\nbody = 'ping'\n\
+         headers = {{ X_Token = 'hunter2', Host = 'app.example' }}\n",
+        server.url("/file")
+    );
+    fs::write(&config, text).expect("written");
+    let flags = ["--config", config.to_str().expect("text"), "--log", "trace"];
+    let mut agent = place.start(&flags);
+    let api = Api::of(place.path());
+    let headers = json!({ "X_Token": ["hunter2"], "Host": ["app.example"] });
+    let mut native = check(&server.url("/native"));
+    (native["method"], native["headers"], native["body"]) =
+        ("POST".into(), headers.clone(), "ping".into());
+    put(&agent, "/v1/services/native", &json!({ "port": 2, "checks": [native] }));
+    let consul = json!({
+        "HTTP": server.url("/consul"), "Interval": "200ms", "Timeout": "1m",
+        "Method": "POST", "Header": headers, "Body": "ping",
+    });
+    put(&agent, "/v1/agent/service/register", &json!({ "Name": "consul", "Check": consul }));
+
+    for _restart in 0..2 {
+        for id in ["file", "native", "consul"] {
+            let start = format!("POST /{id} ");
+            until("the check has run", || server.request(&start).is_some());
+            let request = server.request(&start).expect("it has run");
+            assert!(request.contains("\r\nx_token: hunter2\r\n"), "{request}");
+            assert!(request.contains("\r\nhost: app.example\r\n"), "{request}");
+            assert!(request.ends_with("\r\n\r\nping") && request.matches("host:").count() == 1);
+            expect_status(&api, id, "running", "");
+        }
+        for path in ["services", "status", "agent/services", "agent/checks", "health/state/any"] {
+            assert!(!api.get(&format!("/v1/{path}")).body.contains("hunter2"), "{path}");
+        }
+        agent.leave();
+        assert!(!agent.log().contains("hunter2"));
+        server.requests.lock().expect("not poisoned").clear();
+        agent = place.start(&flags);
+    }
+}
+
+#[test]
+fn instance_with_a_warning_stays_in_dns_and_is_not_passing() {
+    let Some(_) = needs::tool("dig") else { return };
+    let loopback = Loopback::new();
+    let server = WebServer::start(&loopback);
+    let (_reader, reader) = agent(&loopback, 1, &["--dns", &loopback.dns(1).to_string()]);
+    let (owner, _) = agent(&loopback, 2, &[]);
+    put(&owner, "/v1/services/web", &json!({ "port": 80, "check": check(&server.url("/")) }));
+    let beat = json!({ "Name": "job", "Port": 81, "Check": { "TTL": "1h", "Status": "passing" } });
+    put(&owner, "/v1/agent/service/register", &beat);
+    expect_status(&reader, "web", "running", "");
+
+    server.set_status(429);
+    put(&owner, "/v1/agent/check/warn/service:job?note=slow", &Value::Null);
+    for (id, reason) in [("web", "HTTP status 429"), ("job", "service:job: slow")] {
+        expect_status(&reader, id, "warning", reason);
+        assert_eq!(resolve(loopback.dns(1), &format!("{id}.service"), "A").1.len(), 1);
+        assert_eq!(reader.get(&format!("/v1/instances/{id}")).json()[0]["service"]["id"], id);
+        assert_eq!(health(&reader, &format!("{id}?passing")), []);
+    }
+    let warnings = reader.get("/v1/health/state/warning").json();
+    assert_eq!(warnings.as_array().map(Vec::len), Some(2), "{warnings}");
+
+    server.set_status(200);
+    expect_status(&reader, "web", "running", "");
+    assert_eq!(health(&reader, "web?passing").len(), 1);
+}
+
+#[test]
+fn redirects_are_followed_only_to_the_same_server() {
+    let place = AgentFixture::new();
+    let (server, other) = (WebServer::start(&place.loopback), WebServer::start(&place.loopback));
+    let agent = place.start(&[]);
+    let api = Api::of(place.path());
+    let https = server.url("/").replace("http", "https");
+    for (number, (path, status, reason)) in (1..).zip([
+        ("/redirect/302//status/200".to_owned(), "running", ""),
+        ("/redirect/307/../../status/204".to_owned(), "running", ""),
+        ("/status/304".to_owned(), "running", ""),
+        (format!("/redirect/301/{}", server.url("/status/503")), "starting", "HTTP status 503"),
+        ("/redirect/302/".to_owned(), "starting", "more than 10 redirects"),
+        (format!("/redirect/302/{}", other.url("/")), "warning", "not followed"),
+        (format!("/redirect/302/{https}"), "warning", "not followed"),
+    ]) {
+        let mut check = check(&server.url(&path));
+        (check["method"], check["body"]) = ("PUT".into(), "ping".into());
+        put(&agent, &format!("/v1/services/s{number}"), &json!({ "port": 80, "check": check }));
+        expect_status(&api, &format!("s{number}"), status, reason);
+    }
+    assert!(server.request("GET /status/200 ").is_some_and(|request| !request.contains("ping")));
+    assert!(server.request("PUT /status/204 ").is_some_and(|request| request.ends_with("ping")));
+    assert_eq!(other.request(""), None);
+
+    let mut strict = check(&server.url("/redirect/302//status/200"));
+    strict["disable_redirects"] = true.into();
+    put(&agent, "/v1/services/strict", &json!({ "port": 80, "check": strict }));
+    expect_status(&api, "strict", "starting", "redirects are disabled");
+}
+
+#[test]
+fn checks_resolve_names_at_the_dns_server_of_the_agent() {
+    let place = AgentFixture::new();
+    let Some(dns) = Dns::on_loopback(&place.loopback) else { return };
+    let server = WebServer::start(&place.loopback);
+    let agent = place.start(&["--dns-server", &dns.addr()]);
+    let api = Api::of(place.path());
+    let url = format!("http://web.chisme.test:{}/", server.addr.port());
+    put(&agent, "/v1/services/web", &json!({ "port": 80, "check": check(&url) }));
+    expect_status(&api, "web", "starting", "cannot resolve web.chisme.test");
+    dns.publish(&[("web.chisme.test", &[server.addr.ip()])]);
+    expect_status(&api, "web", "running", "");
+}
+
+/// This test needs a network namespace, and reads `/proc`.
+#[cfg(target_os = "linux")]
+mod linux {
+    use std::fs;
+
+    use serde_json::json;
+
+    use super::expect_status;
+    use crate::discovery::fixtures::put;
+    use crate::harness::http::Api;
+    use crate::harness::{Net, Spec, secs, whenever_until};
+
+    #[test]
+    fn dns_outage_takes_few_threads_and_spares_checks_of_localhost() {
+        let Some(net) = Net::build(1) else { return };
+        // Queries to the system's name server, even one on loopback, get no answer.
+        net.host(1).nft(
+            "add table inet dns; add chain inet dns queries { type filter hook input priority 0; }; \
+             add rule inet dns queries udp dport 53 drop",
+        );
+        let spec = Spec::named("n1").on(net.host(1)).no_seeds();
+        let agent = spec.args(&["--http", "127.0.0.1:4780"]).start_ready();
+        let api = Api::of(agent.dir());
+        for number in 0..100 {
+            let check = json!({ "target": format!("http://web{number}.example.test/") });
+            put(&agent, &format!("/v1/services/s{number}"), &json!({ "port": 80, "check": check }));
+        }
+        let count = |what: &str| {
+            let path = format!("/proc/{}/{what}", agent.pid().as_raw_pid());
+            fs::read_dir(path).expect("it runs").count()
+        };
+        whenever_until("the agent stays small", secs(5), || {
+            count("task") < 32 && count("fd") < 400
+        });
+        expect_status(&api, "s99", "starting", "no response");
+
+        let check = json!({ "target": "tcp://localhost:4780" });
+        let offer = json!({ "port": 80, "check": check });
+        put(&agent, "/v1/services/local", &offer);
+        expect_status(&api, "local", "running", "");
+    }
+}
