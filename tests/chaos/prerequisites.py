@@ -13,6 +13,7 @@ from promises.promise import REPOSITORY
 # Each tool, and the Debian package that has it.
 TOOLS = {
     "ip": "iproute2",
+    "ss": "iproute2",
     "nft": "nftables",
     "unshare": "util-linux",
     "nsenter": "util-linux",

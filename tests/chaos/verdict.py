@@ -66,3 +66,7 @@ def judge_promise(promise: Promise, histories: list[History]) -> Verdict:
 
 def has_passed(verdicts: list[Verdict]) -> bool:
     return all(verdict.status is not Status.BROKEN for verdict in verdicts)
+
+
+def not_exercised(verdicts: list[Verdict]) -> list[str]:
+    return [verdict.promise.name for verdict in verdicts if verdict.status is Status.NOT_EXERCISED]

@@ -18,6 +18,7 @@ class Fault(Enum):
     KILL = "kill"
     LEAVE = "leave"
     RESTART_ALL = "restart_all"
+    POWER = "power"
     FREEZE = "freeze"
     PARTITION = "partition"
     ONE_WAY = "one_way"
@@ -136,6 +137,13 @@ class Stopped(Entry):
 
 
 @dataclass(frozen=True)
+class PowerLost(Entry):
+    """The host stops without a last packet, and loses its runtime directory."""
+
+    node: int
+
+
+@dataclass(frozen=True)
 class Frozen(Entry):
     node: int
 
@@ -246,6 +254,50 @@ class RecordRead(Entry):
     found: Record
     # The last confirmed record, and the outcome of an unanswered change.
     allowed: list[Record]
+
+
+@dataclass(frozen=True)
+class Registered(Entry):
+    """The agent has confirmed the registration of one of the services in `lab/services.py`."""
+
+    node: int
+    service: str
+
+
+@dataclass(frozen=True)
+class Deregistering(Entry):
+    """The program of a service is about to be stopped."""
+
+    node: int
+    service: str
+
+
+@dataclass(frozen=True)
+class TakenOut(Entry):
+    """A service fails a check or is in maintenance, and its agent knows that."""
+
+    node: int
+    service: str
+    # Whether the agent has confirmed a request, instead of having found the failure by a probe.
+    is_confirmed: bool
+
+
+@dataclass(frozen=True)
+class Recovering(Entry):
+    """The cause of the last `TakenOut` is about to end."""
+
+    node: int
+    service: str
+
+
+@dataclass(frozen=True)
+class OwnServices(Entry):
+    """The first answer of an agent about its own services, or an answer that differs."""
+
+    asked: float
+    process: Process
+    # By name: the status, and the version if there is one.
+    statuses: dict[str, str]
 
 
 @dataclass(frozen=True)

@@ -12,6 +12,7 @@ from history.entries import (
     Checkpoint,
     Entry,
     Fault,
+    Frozen,
     MemberEvent,
     Missed,
     Outcome,
@@ -25,6 +26,7 @@ from history.entries import (
     Snapshot,
     Started,
     Stopped,
+    Thawed,
 )
 
 # The time of something that did not happen.
@@ -121,6 +123,13 @@ class History:
 
     def stopped(self, process: Process) -> float:
         return self._stopped.get(process, NEVER)
+
+    def running_time(self, node: int, since: float, until: float) -> float:
+        """Returns the seconds between two times, without those in which the node was frozen."""
+        freezes = [entry.time for entry in self.all(Frozen) if entry.node == node]
+        thaws = [entry.time for entry in self.all(Thawed) if entry.node == node]
+        frozen = [min(end, until) - max(start, since) for start, end in zip(freezes, thaws)]
+        return until - since - sum(max(seconds, 0) for seconds in frozen)
 
     def process_at(self, node: int, time: float) -> Process:
         """Returns the last process that the node had started by that time."""

@@ -27,6 +27,8 @@ class Member:
     state: str
     address: str
     record: Record
+    # The services of `lab/services.py` by name: the status, and the version if there is one.
+    statuses: dict[str, str]
 
 
 @dataclass(frozen=True)
@@ -51,6 +53,9 @@ class AgentState:
     state: str | None
     # None if the agent did not answer.
     keys: Keys | None
+    # The sorted addresses of `shop` that a blocking query has returned. The lab has called each,
+    # and has marked those that fail.
+    backends: list[str]
 
 
 @dataclass(frozen=True)
@@ -63,12 +68,14 @@ class ClusterState:
     agents: list[AgentState]
     expected_members: list[Member]
     expected_dns: list[str]
+    expected_backends: list[str]
 
     def is_whole(self) -> bool:
         return self.view_mismatch() is None
 
     def is_converged(self) -> bool:
-        return not any([self.view_mismatch(), self.record_mismatch(), self.dns_mismatch()])
+        mismatches = [self.view_mismatch(), self.record_mismatch(), self.status_mismatch()]
+        return not any([*mismatches, self.dns_mismatch(), self.backend_mismatch()])
 
     def view_mismatch(self) -> str | None:
         for agent in self.agents:
@@ -93,6 +100,22 @@ class ClusterState:
             for member in agent.members:
                 if member.record != expected.get(member.node):
                     return f"n{agent.node} has an outdated {member.record} of n{member.node}"
+        return None
+
+    def status_mismatch(self) -> str | None:
+        expected = {member.node: member.statuses for member in self.expected_members}
+        for agent in self.agents:
+            for member in agent.members:
+                if member.statuses != expected.get(member.node):
+                    found = f"n{agent.node} has {member.statuses} for n{member.node}"
+                    return f"{found} instead of {expected.get(member.node)}"
+        return None
+
+    def backend_mismatch(self) -> str | None:
+        for agent in self.agents:
+            if agent.backends != self.expected_backends:
+                found = f"the proxy of n{agent.node} has {agent.backends}"
+                return f"{found} instead of {self.expected_backends}"
         return None
 
     def dns_mismatch(self) -> str | None:

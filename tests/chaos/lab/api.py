@@ -47,23 +47,34 @@ class Api:
 
     async def request(self, method: str, path: str, body: Any = None) -> Any:
         """Returns the JSON of the response."""
-        async with self._open(method, path, body, {}) as response:
+        _, content = await self.request_with_headers(method, path, body)
+        return content
+
+    async def request_with_headers(
+        self, method: str, path: str, body: Any = None
+    ) -> tuple[dict[str, str], Any]:
+        async with self._open(method, path, body, {}) as (headers, response):
             content = await response.read()
         try:
-            return json.loads(content)
+            return headers, json.loads(content)
         except ValueError as error:
             raise RequestFailed("the response is incomplete") from error
+
+    async def send(self, method: str, path: str, body: Any = None) -> None:
+        """Like `request`, for a response without a body."""
+        async with self._open(method, path, body, {}):
+            pass
 
     @asynccontextmanager
     async def follow(self, path: str, last_id: str | None = None) -> AsyncIterator["EventStream"]:
         headers = {} if last_id is None else {"Last-Event-ID": last_id}
-        async with self._open("GET", path, None, headers) as response:
+        async with self._open("GET", path, None, headers) as (_, response):
             yield EventStream(response)
 
     @asynccontextmanager
     async def _open(
         self, method: str, path: str, body: Any, headers: dict[str, str]
-    ) -> AsyncIterator[asyncio.StreamReader]:
+    ) -> AsyncIterator[tuple[dict[str, str], asyncio.StreamReader]]:
         socket = next(self._runtime_dir.glob("*.sock"), None)
         if socket is None:
             raise RequestFailed("the agent has no socket")
@@ -79,7 +90,8 @@ class Api:
                 status = int(head.split()[1])
                 if status != 200:
                     raise ErrorResponse(status, await reader.read())
-                yield reader
+                fields = [line.partition(": ") for line in head.decode().splitlines()]
+                yield {name: value for name, _, value in fields}, reader
             finally:
                 writer.close()
         except (OSError, EOFError) as error:
@@ -127,3 +139,12 @@ def parse_record(member: Any) -> Record:
         if service["name"] == "web":
             return Record(tags, Service(service["port"], service["status"]))
     return Record(tags, web=None)
+
+
+def parse_statuses(services: list[Any]) -> dict[str, str]:
+    """Returns the status and the version of each service, except for the one in `Record`."""
+    statuses = {}
+    for service in services:
+        if service["name"] != "web":
+            statuses[service["name"]] = f"{service['status']} {service['version']}".strip()
+    return statuses

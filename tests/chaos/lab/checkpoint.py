@@ -11,7 +11,7 @@ from history.entries import Checkpoint, Healed, Repairing, Stopped
 from history.index import NEVER, History
 from history.state import AgentState, ClusterState, Keys, Member
 from lab import dns
-from lab.api import RequestFailed, checksum, node_number, parse_record
+from lab.api import RequestFailed, checksum, node_number, parse_record, parse_statuses
 from lab.cluster import Cluster
 from lab.host import AGENT_PORT, DNS_PORT, Host
 
@@ -95,7 +95,7 @@ async def warm_up(cluster: Cluster) -> None:
 
 async def _pause_writers(cluster: Cluster) -> None:
     await asyncio.sleep(WRITING_AFTER_HEALING)
-    await asyncio.gather(*(writer.pause() for writer in cluster.writers))
+    await asyncio.gather(*(writer.pause() for writer in [*cluster.writers, *cluster.services]))
 
 
 async def _observe_until(
@@ -137,24 +137,30 @@ async def _observe(cluster: Cluster) -> ClusterState:
     agents = await asyncio.gather(*(_observe_agent(cluster, host) for host in cluster.hosts))
     members = []
     instances = []
-    for writer in cluster.writers:
-        address = cluster.network.address(writer.host.node)
-        members.append(Member(writer.host.node, "alive", f"{address}:{AGENT_PORT}", writer.record))
+    backends = []
+    for node, writer, services in zip(cluster.nodes, cluster.writers, cluster.services):
+        address = cluster.network.address(node)
+        statuses = services.expected()
+        members.append(Member(node, "alive", f"{address}:{AGENT_PORT}", writer.record, statuses))
+        if statuses["shop"] == "running":
+            backends.append(address)
         if writer.record.web is not None and writer.record.web.status == "running":
             instances.append(address)
-    return ClusterState(agents, members, sorted(instances))
+    return ClusterState(agents, members, sorted(instances), sorted(backends))
 
 
 async def _observe_agent(cluster: Cluster, host: Host) -> AgentState:
     address = cluster.network.address(host.node)
     answer = await asyncio.to_thread(dns.resolve, address, DNS_PORT, "web.service.chisme.internal")
+    backends = await cluster.proxies[host.node - 1].call_backends()
     try:
         members = await _members(host)
         health = await host.api.request("GET", "/v1/health")
-        return AgentState(host.node, members, answer, health["state"], await _keys(host))
+        keys = await _keys(host)
+        return AgentState(host.node, members, answer, health["state"], keys, backends)
     except RequestFailed as error:
         print(f"{cluster.recorder.now():6.0f} s  n{host.node} does not answer: {error}", flush=True)
-        return AgentState(host.node, members=[], dns=answer, state=None, keys=None)
+        return AgentState(host.node, [], answer, state=None, keys=None, backends=backends)
 
 
 async def _members(host: Host) -> list[Member]:
@@ -162,7 +168,8 @@ async def _members(host: Host) -> list[Member]:
     for member in await host.api.request("GET", "/v1/members"):
         if member["state"] in ("alive", "suspect"):
             node = node_number(member["name"])
-            members.append(Member(node, member["state"], member["addrs"][0], parse_record(member)))
+            record, statuses = parse_record(member), parse_statuses(member["services"])
+            members.append(Member(node, member["state"], member["addrs"][0], record, statuses))
     return sorted(members, key=lambda member: member.node)
 
 

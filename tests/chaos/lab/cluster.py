@@ -11,6 +11,7 @@ from lab.network import Network
 from lab.options import Options
 from lab.readers import Follower
 from lab.recorder import Recorder
+from lab.services import Proxy, Services
 from lab.writers import Writer
 
 
@@ -23,6 +24,8 @@ class Cluster:
         self.network = Network(self.recorder)
         self.hosts: list[Host] = []
         self.writers: list[Writer] = []
+        self.services: list[Services] = []
+        self.proxies: list[Proxy] = []
         self.followers: list[Follower] = []
 
         clock_library = clock.build_library(options.folder)
@@ -32,6 +35,8 @@ class Cluster:
             host.set_cookie(cookie)
             self.hosts.append(host)
             self.writers.append(Writer(host, self.recorder, fork(rng)))
+            self.services.append(Services(host, self.recorder, fork(rng)))
+            self.proxies.append(Proxy(host))
             for reader in _readers(node):
                 self.followers.append(Follower(reader, host, self.recorder, fork(rng)))
 

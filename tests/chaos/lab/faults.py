@@ -29,6 +29,8 @@ class Context:
     cluster: Cluster
     rng: random.Random
     is_single: bool
+    # Whether no earlier single-fault round has had this fault.
+    is_first: bool
     # The hosts that may be stopped or frozen. All faults of a round share this list.
     available: list[Host]
     # The agents that ran when the round began.
@@ -77,6 +79,19 @@ async def restart_all(context: Context) -> None:
     await asyncio.gather(*restarts)
 
 
+async def power(context: Context) -> None:
+    """Cuts the power of a host, and boots it again. No packet tells the others."""
+    downtime = 13 if context.is_single else context.rng.choice([1, 5, 20])
+    for host in context.take_hosts(1):
+        others = [node for node in context.cluster.nodes if node != host.node]
+        links = _both_directions(itertools.product([host.node], others))
+        async with context.cluster.network.impaired(Impairment(blocked=links)):
+            await host.lose_power()
+            await asyncio.sleep(downtime)
+        await host.start()
+        context.available.append(host)
+
+
 async def freeze(context: Context) -> None:
     """Suspends agents with SIGSTOP. The kernels of their hosts still answer."""
     if context.is_single:
@@ -98,7 +113,8 @@ async def partition(context: Context) -> None:
     """Drops all packets between a minority and the other nodes."""
     minority, majority = context.split_nodes()
     if context.is_single:
-        seconds = context.rng.uniform(3, 45)
+        # Only a long partition exercises `partition_causes_missed`.
+        seconds = context.rng.uniform(20 if context.is_first else 3, 45)
     else:
         seconds = context.rng.choice([3, 8, 20, 40, 75])
     links = _both_directions(itertools.product(minority, majority))
@@ -178,6 +194,7 @@ RECIPES = {
     Fault.KILL: Recipe(kill, single_weight=1, mixed_weight=3),
     Fault.LEAVE: Recipe(leave, single_weight=1, mixed_weight=3),
     Fault.RESTART_ALL: Recipe(restart_all, single_weight=0, mixed_weight=1),
+    Fault.POWER: Recipe(power, single_weight=1, mixed_weight=2),
     Fault.FREEZE: Recipe(freeze, single_weight=2, mixed_weight=2),
     Fault.PARTITION: Recipe(partition, single_weight=1, mixed_weight=3),
     Fault.ONE_WAY: Recipe(one_way, single_weight=0, mixed_weight=1),

@@ -1,14 +1,28 @@
-"""The processes of one host: an agent, and a leader program that shares the agent's fate."""
+"""The processes of one host: an agent, a leader program that shares the agent's fate, and a web
+server under `chisme run` that outlives the agent.
+"""
 
 import asyncio
 import os
+import shutil
 import signal
 import subprocess
+import sys
 from asyncio.subprocess import Process as Child
 from contextlib import suppress
 from pathlib import Path
 
-from history.entries import Exited, Frozen, Panicked, Process, Started, Stopped, Thawed, Usage
+from history.entries import (
+    Exited,
+    Frozen,
+    Panicked,
+    PowerLost,
+    Process,
+    Started,
+    Stopped,
+    Thawed,
+    Usage,
+)
 from lab.api import Api, RequestFailed, node_name
 from lab.clock import Clock
 from lab.network import enter_host, possible_addresses
@@ -17,6 +31,7 @@ from lab.recorder import Recorder
 
 AGENT_PORT = 4747
 DNS_PORT = 8600
+PROGRAM_PORT = 9000
 # The leader programs form a cluster of their own, whose cookie does not change.
 LEADER_PORT = 4800
 LEADER_COOKIE = "the cookie of the leader programs"
@@ -33,6 +48,10 @@ class Host:
         self.process = Process(node, run=0)
         # Set from the agent's first answer until it is stopped.
         self.ready = asyncio.Event()
+        # Each power loss adds 1.
+        self.boot = 1
+        # Each start of `chisme run` adds 1.
+        self.program_version = 0
 
         self._nodes = nodes
         self._programs = options.programs
@@ -42,12 +61,17 @@ class Host:
         self._runtime_dir = Path(f"/run/n{node}")
         self._agent: Child | None = None
         self._leader: Child | None = None
+        self._program: Child | None = None
+        self._program_lock = asyncio.Lock()
         self._watcher: asyncio.Task | None = None
         self._is_stopping = False
 
         self.api = Api(self._runtime_dir)
         self.clock = Clock(clock_library, self._folder / "clock-offset")
         self.cookie_file = self._folder / "cookie"
+        self.config_file = self._folder / "agent.toml"
+        self.status_file = self._folder / "status"
+        self.program_log = self._folder / "program.log"
         self.agent_log = self._folder / "agent.log"
         self.leader_log = self._folder / "leader.log"
 
@@ -66,6 +90,9 @@ class Host:
             log.write("no\n")
         cookie = {"CHISME_COOKIE": LEADER_COOKIE}
         self._leader = await self._spawn(self._leader_command(), self.leader_log, cookie)
+        async with self._program_lock:
+            if self._program is None:
+                await self._start_program()
         while self.is_running() and not await self._is_healthy():
             await asyncio.sleep(POLL_SECONDS)
         self.ready.set()
@@ -80,6 +107,32 @@ class Host:
             await child.wait()
         if self._watcher is not None:
             await self._watcher
+
+    async def lose_power(self) -> None:
+        """Ends all processes, and clears the runtime directory. The caller blocks the network."""
+        self.boot += 1
+        self._recorder.add(PowerLost(self._recorder.now(), self.node))
+        await self.stop(signal.SIGKILL)
+        async with self._program_lock:
+            await self._stop_program(signal.SIGKILL)
+        shutil.rmtree(self._runtime_dir)
+
+    async def restart_program(self, how: signal.Signals) -> None:
+        """Replaces `chisme run` by one with the next version, unless the host has no power."""
+        async with self._program_lock:
+            if self._program is not None:
+                await self._stop_program(how)
+                await self._start_program()
+
+    def signal_agent(self, number: signal.Signals) -> None:
+        if self._agent is not None and self.is_running():
+            with suppress(ProcessLookupError):
+                os.kill(self._agent.pid, number)
+
+    def replace_file(self, path: Path, text: str) -> None:
+        unfinished = self._folder / "unfinished"
+        unfinished.write_text(text)
+        unfinished.replace(path)
 
     def freeze(self) -> None:
         self._recorder.add(Frozen(self._recorder.now(), self.node))
@@ -124,7 +177,7 @@ class Host:
         self._recorder.add(usage)
 
     def record_panics(self) -> None:
-        for log in (self.agent_log, self.leader_log):
+        for log in (self.agent_log, self.leader_log, self.program_log):
             for line in log.read_text(errors="replace").splitlines():
                 if "panicked" in line:
                     self._recorder.add(Panicked(self._recorder.now(), self.node, line))
@@ -138,6 +191,7 @@ class Host:
             "agent",
             f"--name={node_name(self.node)}",
             f"--cookie-file={self.cookie_file}",
+            f"--config={self.config_file}",
             f"--runtime-dir={self._runtime_dir}",
             f"--dns=0.0.0.0:{DNS_PORT}",
             *(f"--connect={seed}" for seed in SEEDS),
@@ -147,6 +201,30 @@ class Host:
         seeds = [f"{seed}:{LEADER_PORT}" for seed in SEEDS]
         bind = f"0.0.0.0:{LEADER_PORT}"
         return [str(self._programs.leader), node_name(self.node), str(self._nodes), bind, *seeds]
+
+    async def _start_program(self) -> None:
+        self.program_version += 1
+        server = Path(__file__).with_name("program.py")
+        command = [str(self._programs.chisme), "run", f"--service=app:{PROGRAM_PORT}"]
+        command += [f"--version={self.program_version}", "--drain=200ms", "--"]
+        command += [sys.executable, "-IS", str(server), str(PROGRAM_PORT), str(self.status_file)]
+        variables = {"CHISME_RUNTIME_DIR": str(self._runtime_dir)}
+        self._program = await self._spawn(command, self.program_log, variables)
+
+    async def _stop_program(self, how: signal.Signals) -> None:
+        assert self._program is not None
+        if self._program.returncode is not None:
+            raise RuntimeError(f"`chisme run` has exited by itself: see {self.program_log}")
+        os.kill(self._program.pid, how)
+        await self._program.wait()
+        self._program = None
+        # After SIGKILL, the supervisor of `chisme run` needs a moment to end the server.
+        while await self._is_port_in_use():
+            await asyncio.sleep(POLL_SECONDS)
+
+    async def _is_port_in_use(self) -> bool:
+        command = [*enter_host(self.node), "ss", "-Hltn", f"sport = {PROGRAM_PORT}"]
+        return bool(await asyncio.to_thread(subprocess.check_output, command))
 
     async def _spawn(self, command: list[str], log: Path, variables: dict[str, str]) -> Child:
         environment = {"PATH": os.environ["PATH"], "HOME": str(self._folder)}

@@ -5,6 +5,9 @@ from pathlib import Path
 
 from history.entries import Fault
 
+# From this length on, a run with all faults must exercise every promise.
+LONG_RUN_SECONDS = 600
+
 
 @dataclass(frozen=True)
 class Programs:
@@ -30,3 +33,7 @@ class Options:
     programs: Programs
     # For the history, and the logs and cookies of the hosts.
     folder: Path
+
+    def must_exercise_all(self) -> bool:
+        has_all_faults = set(self.faults) == set(Fault) and 0 < self.single_share < 1
+        return has_all_faults and self.seconds >= LONG_RUN_SECONDS

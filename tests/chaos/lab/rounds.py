@@ -29,8 +29,8 @@ async def run_rounds(options: Options) -> None:
     cluster = Cluster(options, size, fork(rng))
     cluster.recorder.add(RunBegan(cluster.recorder.now(), options.seed, size))
 
-    tasks = [asyncio.create_task(writer.run()) for writer in cluster.writers]
-    tasks += [asyncio.create_task(follower.run()) for follower in cluster.followers]
+    clients = [*cluster.writers, *cluster.followers, *cluster.services, *cluster.proxies]
+    tasks = [asyncio.create_task(client.run()) for client in clients]
     tasks.append(asyncio.create_task(_play(cluster, options, rng)))
     # A client only ends with an exception, which must end the run.
     done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
@@ -42,10 +42,17 @@ async def _play(cluster: Cluster, options: Options, rng: random.Random) -> None:
     await asyncio.wait_for(cluster.start(), ROUND_TIMEOUT)
     await asyncio.wait_for(warm_up(cluster), ROUND_TIMEOUT)
     await asyncio.wait_for(_play_faultless_round(cluster), ROUND_TIMEOUT)
-    while True:
-        await asyncio.wait_for(_play_round(cluster, options, fork(rng)), ROUND_TIMEOUT)
-        if cluster.recorder.now() >= options.seconds:
-            break
+    # Each fault has a single-fault round before any has a second one.
+    untried = sorted({fault for fault in options.faults if RECIPES[fault].single_weight}, key=str)
+    rng.shuffle(untried)
+    while cluster.recorder.now() < options.seconds or (untried and options.must_exercise_all()):
+        round_rng = fork(rng)
+        faults = _choose_faults(options, round_rng)
+        is_first = bool(untried) and (len(faults) == 1 or cluster.recorder.now() >= options.seconds)
+        if is_first:
+            faults = [untried.pop()]
+        playing = _play_round(cluster, faults, is_first, options, round_rng)
+        await asyncio.wait_for(playing, ROUND_TIMEOUT)
     await asyncio.gather(*(host.stop(SIGKILL) for host in cluster.hosts))
     cluster.record_logs()
 
@@ -59,8 +66,9 @@ async def _play_faultless_round(cluster: Cluster) -> None:
     await checkpoint(cluster, start)
 
 
-async def _play_round(cluster: Cluster, options: Options, rng: random.Random) -> None:
-    faults = _choose_faults(options, rng)
+async def _play_round(
+    cluster: Cluster, faults: list[Fault], is_first: bool, options: Options, rng: random.Random
+) -> None:
     if set(faults) == {Fault.LEAVE}:
         # Graceful restarts must cause no `missed`, so those of the last round have to come first.
         await asyncio.sleep(WARM_UP)
@@ -75,7 +83,7 @@ async def _play_round(cluster: Cluster, options: Options, rng: random.Random) ->
     injections = []
     for fault in faults:
         delay = 1 + rng.uniform(0, 1 if is_single else options.spread)
-        context = Context(cluster, fork(rng), is_single, available, veterans)
+        context = Context(cluster, fork(rng), is_single, is_first, available, veterans)
         injections.append(_inject_after(delay, fault, context))
     await asyncio.gather(*injections)
 
@@ -88,6 +96,8 @@ def _begin_round(cluster: Cluster, faults: list[Fault]) -> float:
     cluster.recorder.add(RoundBegan(start, faults))
     names = ", ".join(fault.value for fault in faults)
     print(f"{start:6.0f} s  {names or 'no fault'}", flush=True)
+    for services in cluster.services:
+        services.resume()
     return start
 
 

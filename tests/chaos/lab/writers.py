@@ -51,6 +51,8 @@ class Writer:
         self._unconfirmed: Record | None = None
         # The run of the agent that `record` was last compared with.
         self._verified_run = 1
+        # The boot of the host to which `record` belongs.
+        self._boot = 1
 
     async def run(self) -> None:
         await asyncio.gather(self._publish_messages(), self._edit_record())
@@ -110,7 +112,7 @@ class Writer:
         return self._unconfirmed is not None or self._verified_run != self.host.process.run
 
     async def _read_record(self) -> None:
-        process = self.host.process
+        process, boot = self.host.process, self.host.boot
         try:
             members = await self.host.api.request("GET", "/v1/members")
         except RequestFailed:
@@ -120,10 +122,13 @@ class Writer:
         allowed = [self.record]
         if self._unconfirmed is not None:
             allowed.append(self._unconfirmed)
+        if boot != self._boot:
+            allowed = [Record(tags={}, web=None)]
         self._recorder.add(RecordRead(self._recorder.now(), process, found, allowed))
         self.record = found
         self._unconfirmed = None
         self._verified_run = process.run
+        self._boot = boot
 
     async def _apply(self, change: Change) -> None:
         try:

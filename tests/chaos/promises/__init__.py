@@ -3,12 +3,12 @@
 A checker sees only the history. It shares no code with chisme, and does not know the lab.
 """
 
-from promises import convergence, detection, events, messages, missed, operations
+from promises import convergence, detection, events, messages, missed, operations, services
 from promises.promise import Promise
 
 
 def all_promises() -> list[Promise]:
     promises = []
-    for module in (messages, missed, convergence, events, detection, operations):
+    for module in (messages, missed, convergence, events, detection, services, operations):
         promises += [item for item in vars(module).values() if isinstance(item, Promise)]
     return promises

@@ -42,6 +42,31 @@ def dns_converges(history: History) -> Cases:
         yield check_agreement(round_, round_.checkpoint.state.dns_mismatch())
 
 
+@promise(
+    Kind.TIMING,
+    Quote(
+        "A service is running if it is wanted to run, none of its checks fails, and there is no"
+        " maintenance."
+    ),
+)
+def statuses_follow_checks(history: History) -> Cases:
+    """Every agent has the status that follows from the checks, the file and the programs."""
+    for round_ in history.healed_rounds():
+        yield check_agreement(round_, round_.checkpoint.state.status_mismatch())
+
+
+@promise(
+    Kind.TIMING,
+    Quote(
+        "Once views agree, a blocking query with `passing` returns exactly the healthy instances."
+    ),
+)
+def proxies_converge(history: History) -> Cases:
+    """The last answer to each proxy has the instances that work, and calls to them succeed."""
+    for round_ in history.healed_rounds():
+        yield check_agreement(round_, round_.checkpoint.state.backend_mismatch())
+
+
 def check_agreement(round_: Round, mismatch: str | None) -> Held | Violation:
     if mismatch is None:
         return Held()

@@ -6,6 +6,7 @@ from promises.promise import Cases, Held, Kind, Quote, Violation, promise
 
 # Without lifelines, detection takes over 3 s. Benchmarks measure the exact time.
 CRASH_DETECTION_SECONDS = 1
+DEAD_HOST_DETECTION_SECONDS = 12
 
 
 @promise(Kind.TIMING, Quote("A member that leaves gracefully is reported as left, not down."))
@@ -37,7 +38,7 @@ def clock_jump_is_not_down(history: History) -> Cases:
 )
 def bystander_is_not_down(history: History) -> Cases:
     """While the network works, agents that run undisturbed do not lose each other."""
-    process_faults = {Fault.KILL, Fault.LEAVE, Fault.FREEZE, Fault.CLOCK}
+    process_faults = {Fault.KILL, Fault.POWER, Fault.LEAVE, Fault.FREEZE, Fault.CLOCK}
     for round_ in history.rounds:
         bystanders = set(history.nodes)
         bystanders -= {entry.process.node for entry in history.during(round_, Stopped)}
@@ -54,12 +55,21 @@ def bystander_is_not_down(history: History) -> Cases:
 @promise(Kind.TIMING, Quote("A crashed process is reported down by all members within 1 s."))
 def crash_is_detected(history: History) -> Cases:
     """All other agents report a killed agent down within a second."""
-    for round_ in history.single_fault_rounds(Fault.KILL):
+    yield from _check_detection(history, Fault.KILL, CRASH_DETECTION_SECONDS)
+
+
+@promise(Kind.TIMING, Quote("A dead host is reported down by all members within 12 s."))
+def dead_host_is_detected(history: History) -> Cases:
+    yield from _check_detection(history, Fault.POWER, DEAD_HOST_DETECTION_SECONDS)
+
+
+def _check_detection(history: History, fault: Fault, seconds: float) -> Cases:
+    for round_ in history.single_fault_rounds(fault):
         kill = history.during(round_, Stopped)[0]
         victim = kill.process.node
         unaware = set(history.nodes) - {victim}
         for event in _events(history, round_, "down"):
-            if event.peer == victim and event.time < kill.time + CRASH_DETECTION_SECONDS:
+            if event.peer == victim and event.time < kill.time + seconds:
                 unaware.discard(event.reader.node)
         if unaware:
             yield Violation(kill.time, "slow", f"n{min(unaware)} did not report n{victim} in time")

@@ -27,6 +27,7 @@ ABOUT_PRESENT_MEMBER = ("down", "left", "suspect", "busy", "recovered", "updated
         "For each member, `Up` alternates with `Down` or `Left`, and the events add up to the"
         " member list."
     ),
+    Quote("`Left` may follow `Down`"),
 )
 def events_add_up(history: History) -> Cases:
     """Each event fits the view that the events before it describe, and so does the checkpoint."""
@@ -66,24 +67,31 @@ def last_event_id(history: History) -> Cases:
 
 def _replay(history: History, reader: Reader) -> Cases:
     up: set[int | None] = set()
+    # The members whose last event is `left`. Any other member that is not up may be down.
+    left: set[int | None] = set()
     for entry in history.seen_by(reader):
         if isinstance(entry, Snapshot):
             up = set(entry.up)
+            left.clear()
             if entry.members_up != len(up):
                 yield Violation(entry.time, "wrong count", f"a snapshot of n{reader.node}")
         if not isinstance(entry, MemberEvent):
             continue
 
         was_up = entry.peer in up
+        is_left_after_down = entry.kind == "left" and entry.peer not in left
         if entry.kind == "up":
             up.add(entry.peer)
+            left.discard(entry.peer)
         elif entry.kind in ("down", "left"):
             up.discard(entry.peer)
+        if entry.kind == "left":
+            left.add(entry.peer)
 
         detail = f"n{reader.node} reports {entry.kind} for n{entry.peer}"
         if entry.kind == "up" and was_up:
             yield Violation(entry.time, "up twice", detail)
-        elif entry.kind in ABOUT_PRESENT_MEMBER and not was_up:
+        elif entry.kind in ABOUT_PRESENT_MEMBER and not was_up and not is_left_after_down:
             yield Violation(entry.time, "the member was not up", detail)
         elif entry.members_up != len(up):
             yield Violation(entry.time, "wrong count", f"{detail}, with n={entry.members_up}")

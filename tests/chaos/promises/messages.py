@@ -12,6 +12,7 @@ from history.entries import (
     LinksChanging,
     Missed,
     Outcome,
+    PowerLost,
     Process,
     Published,
     ReaderEntry,
@@ -97,7 +98,13 @@ def sender_order(history: History) -> Cases:
             seen.add(message.name)
 
 
-@promise(Kind.SAFETY, ORDER, SEPARATE_CLUSTERS)
+@promise(
+    Kind.SAFETY,
+    ORDER,
+    Quote(
+        "This holds across restarts of the sender, if the reader's node knew the earlier process."
+    ),
+)
 def missed_before_gap(history: History) -> Cases:
     """If a reader's messages from one node skip a confirmed one, a `missed` is in between."""
     predecessors = _confirmed_predecessors(history)
@@ -121,7 +128,7 @@ def missed_before_gap(history: History) -> Cases:
             if due is not None and due.sent > newest[node]:
                 if missed >= due.sent:
                     yield Held()
-                elif not _ended_in_other_cluster(history, due.sender, reader):
+                elif _is_known(history, due.sender, message, reader, entry.time):
                     detail = f"{entry.reader.describe()} got {message.name} without {due.name}"
                     yield Violation(entry.time, "gap", detail)
             newest[node] = message.sent
@@ -155,13 +162,15 @@ def message_content(history: History) -> Cases:
 def publish_confirmation(history: History) -> Cases:
     """A publish request fails if no packet can leave the host until it returns.
 
-    No agent of the lab is `First`, because its seeds name other hosts.
+    An agent of the lab is `First` only if a power loss has made it forget its peers.
     """
     for message in history.messages.values():
         if not _was_isolated(history, message):
             continue
         if not message.confirmed:
             yield Held()
+        elif _may_be_first(history, message.sender, message.sent):
+            continue
         elif not _has_outlived_peers(history, message.sender, message.returned):
             detail = f"{message.name} was confirmed on an isolated host"
             yield Violation(message.sent, "confirmed by nobody", detail)
@@ -233,6 +242,24 @@ def _ended_in_other_cluster(history: History, sender: Process, reader: Process) 
     while joining := [group for group in groups if group & cluster and group - cluster]:
         cluster.update(*joining)
     return sender not in cluster
+
+
+def _is_known(
+    history: History, sender: Process, later: Message, reader: Process, time: float
+) -> bool:
+    """Returns whether a reader that gets the later message knew this process of the same node."""
+    return sender == later.sender or sender in history.processes_met(reader, time)
+
+
+def _may_be_first(history: History, process: Process, time: float) -> bool:
+    """Returns whether the host has had no peers since it lost power."""
+    losses = [lost.time for lost in history.all(PowerLost) if lost.node == process.node]
+    boot = max((lost for lost in losses if lost < time), default=None)
+    if boot is None:
+        return False
+    runs = [Process(process.node, run) for run in range(1, process.run + 1)]
+    since_boot = [run for run in runs if history.started(run) > boot]
+    return not any(history.processes_met(run, time) for run in since_boot)
 
 
 def _has_outlived_peers(history: History, process: Process, time: float) -> bool:

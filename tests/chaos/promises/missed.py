@@ -32,9 +32,13 @@ REASONS = Quote(
 )
 
 
-@promise(Kind.TIMING, REASONS)
+@promise(
+    Kind.TIMING,
+    REASONS,
+    Quote("If a member that is down turns out to have left, `Missed` comes then"),
+)
 def missed_when_in_doubt(history: History) -> Cases:
-    """`missed` accompanies the events `cut_off`, `reconnected`, `down`, and `up` after `down`."""
+    """`missed` accompanies `cut_off`, `reconnected`, `down`, and `up` or `left` after `down`."""
     for node in history.nodes:
         missed = history.missed_at(Reader(node, CACHE))
         for event in _doubts(history, node):
@@ -100,7 +104,7 @@ def _doubts(history: History, node: int) -> Iterator[MemberEvent]:
                 case MemberEvent(kind="down"):
                     down.add(entry.peer)
                     yield entry
-                case MemberEvent(kind="up") if entry.peer in down:
+                case MemberEvent(kind="up" | "left") if entry.peer in down:
                     down.remove(entry.peer)
                     yield entry
 

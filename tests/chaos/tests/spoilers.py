@@ -12,6 +12,7 @@ from history.entries import (
     MemberEvent,
     Missed,
     Outcome,
+    OwnServices,
     Panicked,
     Published,
     Reader,
@@ -23,9 +24,9 @@ from history.entries import (
     Usage,
 )
 from history.state import Record
-from promises import convergence, detection, events, messages, missed, operations
+from promises import convergence, detection, events, messages, missed, operations, services
 from promises.promise import Promise
-from tests.story import MEMBERS, NEW_KEYS, OLD_KEYS, Story
+from tests.story import BACKENDS, MEMBERS, NEW_KEYS, OLD_KEYS, STATUSES, Story
 
 Edit = Callable[[Story], None]
 
@@ -309,6 +310,36 @@ def bystander_is_reported_down(story: Story) -> None:
 @breaks(detection.crash_is_detected, "slow", Fault.KILL)
 def crash_is_detected_late(story: Story) -> None:
     story.change(story.find(MemberEvent, node=1, kind="down"), time=12.5)
+
+
+@breaks(detection.dead_host_is_detected, "slow", Fault.POWER)
+def dead_host_is_detected_late(story: Story) -> None:
+    story.change(story.find(MemberEvent, node=1, kind="down"), time=23.5)
+
+
+# Services
+
+
+@breaks(services.services_are_kept, "configured")
+@breaks(services.services_are_kept, "registered")
+def restart_erases_the_services(story: Story) -> None:
+    story.change(story.find(OwnServices, time=13.2), statuses={})
+
+
+@breaks(services.failed_service_stays_out, "healthy")
+def failing_service_runs_after_the_restart(story: Story) -> None:
+    story.change(story.find(OwnServices, time=13.2), statuses=STATUSES)
+
+
+@breaks(convergence.statuses_follow_checks, "after leave")
+def healthy_service_stays_failing(story: Story) -> None:
+    failing = replace(MEMBERS[0], statuses=STATUSES | {"shop": "failing"})
+    story.change_agents([2], members=[failing, *MEMBERS[1:]])
+
+
+@breaks(convergence.proxies_converge, "after leave")
+def blocking_query_misses_a_change(story: Story) -> None:
+    story.change_agents([2], backends=BACKENDS[1:])
 
 
 # Operations

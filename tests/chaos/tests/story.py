@@ -18,18 +18,22 @@ from history.entries import (
     MemberEvent,
     Missed,
     Outcome,
+    OwnServices,
     Process,
     Published,
     Publishing,
     Reader,
     Received,
     RecordRead,
+    Recovering,
+    Registered,
     Rotated,
     RoundBegan,
     RunBegan,
     Snapshot,
     Started,
     Stopped,
+    TakenOut,
     Usage,
 )
 from history.index import History
@@ -37,7 +41,9 @@ from history.state import AgentState, ClusterState, Keys, Member, Record
 
 NODES = [1, 2, 3]
 RECORD = Record(tags={"a": "1"}, web=None)
-MEMBERS = [Member(node, "alive", f"10.0.{node}.2:4747", RECORD) for node in NODES]
+STATUSES = {"conf": "running 1", "shop": "running"}
+MEMBERS = [Member(node, "alive", f"10.0.{node}.2:4747", RECORD, STATUSES) for node in NODES]
+BACKENDS = [f"10.0.{node}.2" for node in NODES]
 NEW_KEYS = Keys(sealing="new", accepted=["new"], cookie_file=2)
 OLD_KEYS = Keys(sealing="old", accepted=["old"], cookie_file=1)
 
@@ -48,6 +54,7 @@ class Story:
     | second   | what happens                                                  |
     |----------|---------------------------------------------------------------|
     | 2 to 6   | n1 publishes m1, m2 and m3                                    |
+    | 3 to 16  | the service `shop` of n3 fails its check                      |
     | 8, 10    | n3 publishes m4 and m5                                        |
     | 11       | n3 is killed or leaves                                        |
     | 13       | n3 runs again                                                 |
@@ -63,7 +70,8 @@ class Story:
             self._snapshot(0.5, Process(node, 1))
         for number, node in enumerate([1, 1, 1, 3, 3], start=1):
             self._deliver_everywhere(2 * number, Process(node, 1), number)
-        self._restart_n3("down" if fault is Fault.KILL else "left")
+        self._restart_n3("down" if fault in (Fault.KILL, Fault.POWER) else "left")
+        self._fail_shop()
         self.add(Rotated(14, began=13.5, process=Process(1, 1), status=0, output=""))
         self._deliver_everywhere(14, Process(3, 2), number=6)
         self._publish_in_isolation()
@@ -73,8 +81,8 @@ class Story:
 
         agents = []
         for node in NODES:
-            agents.append(AgentState(node, MEMBERS, ["10.0.1.2"], "joined", NEW_KEYS))
-        state = ClusterState(agents, MEMBERS, ["10.0.1.2"])
+            agents.append(AgentState(node, MEMBERS, ["10.0.1.2"], "joined", NEW_KEYS, BACKENDS))
+        state = ClusterState(agents, MEMBERS, ["10.0.1.2"], BACKENDS)
         self.add(Checkpoint(40, state, seconds_to_agree=0.5, load_average=0))
         self.add(Usage(40, node=1, resident_kib=9000, descriptors=30, log_bytes=100))
 
@@ -145,6 +153,13 @@ class Story:
                 self.add(MemberEvent(11.1, reader, 1, "s1-1", event, peer=3, members_up=2))
                 self.add(MemberEvent(12, reader, 1, "s1-2", "updated", peer=node, members_up=2))
                 self.add(MemberEvent(13, reader, 1, "s1-3", "up", peer=3, members_up=3))
+
+    def _fail_shop(self) -> None:
+        self.add(Registered(2, node=3, service="shop"))
+        self.add(TakenOut(3, node=3, service="shop", is_confirmed=False))
+        self.add(OwnServices(13.2, 13.1, Process(3, 2), STATUSES | {"shop": "failing"}))
+        self.add(Recovering(16, node=3, service="shop"))
+        self.add(OwnServices(17.1, 17, Process(3, 2), STATUSES))
 
     def _publish_in_isolation(self) -> None:
         self.add(LinksChanging(15), LinksChanged(15.1, [Link(2, 1), Link(2, 3)], loss_percent=0))

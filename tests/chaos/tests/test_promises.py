@@ -10,22 +10,24 @@ from history.entries import (
     Frozen,
     MemberEvent,
     Missed,
+    PowerLost,
     Process,
     Rotated,
     RoundBegan,
     RunBegan,
     Snapshot,
     Stopped,
+    TakenOut,
     Thawed,
 )
 from history.index import History
-from promises import all_promises, convergence, messages, missed, operations
+from promises import all_promises, convergence, events, messages, missed, operations, services
 from promises.known_misses import KNOWN_MISSES, KnownMiss
 from promises.promise import GUARANTEES, Promise, Quote
 from tests import spoilers
 from tests.spoilers import SPOILERS
 from tests.story import Story
-from verdict import Status, has_passed, judge, judge_promise
+from verdict import Status, has_passed, judge, judge_promise, not_exercised
 
 
 def status(promise: Promise, story: Story) -> Status:
@@ -83,7 +85,7 @@ class Checkers(unittest.TestCase):
 
 
 class Conditions(unittest.TestCase):
-    """The conditions that the guarantees page states for messages."""
+    """The conditions that the guarantees page states."""
 
     def test_message_is_due_when_the_partition_has_healed(self) -> None:
         story = Story(Fault.LEAVE)
@@ -117,6 +119,32 @@ class Conditions(unittest.TestCase):
         story.change(story.find(MemberEvent, node=2, kind="left"), members_up=1)
         self.assertEqual(status(missed.no_needless_missed, story), Status.HELD)
 
+    def test_only_a_recent_probe_result_may_be_lost_with_a_killed_agent(self) -> None:
+        story = Story(Fault.KILL)
+        spoilers.failing_service_runs_after_the_restart(story)
+        story.change(story.find(Stopped), signal="SIGKILL")
+        story.change(story.find(TakenOut), time=7.9)
+        self.assertEqual(status(services.failed_service_stays_out, story), Status.BROKEN)
+        story.change(story.find(TakenOut), time=8.1)
+        self.assertEqual(status(services.failed_service_stays_out, story), Status.NOT_EXERCISED)
+        story.change(story.find(TakenOut), is_confirmed=True)
+        self.assertEqual(status(services.failed_service_stays_out, story), Status.BROKEN)
+
+    def test_power_loss_ends_a_registration(self) -> None:
+        story = Story(Fault.POWER)
+        story.add(PowerLost(11, node=3))
+        self.assertEqual(status(services.services_are_kept, story), Status.NOT_EXERCISED)
+
+    def test_member_that_was_down_may_turn_out_to_have_left(self) -> None:
+        story = Story(Fault.KILL)
+        updated = story.find(MemberEvent, node=1, kind="updated")
+        story.change(updated, kind="left", peer=3)
+        story.remove(story.find(Missed, node=1, time=13))
+        self.assertEqual(status(events.events_add_up, story), Status.HELD)
+        self.assertEqual(status(missed.missed_when_in_doubt, story), Status.HELD)
+        story.change(story.find(MemberEvent, node=1, kind="down"), kind="left")
+        self.assertEqual(status(events.events_add_up, story), Status.BROKEN)
+
     def test_frozen_agent_may_send_missed_when_it_continues(self) -> None:
         story = Story(Fault.PARTITION)
         story.change(story.find(Missed, node=2, time=20), time=25)
@@ -132,8 +160,8 @@ EXAMPLE_MISS = KnownMiss(operations.single_leader, operations.LEADER_RESTARTED, 
 @patch("verdict.KNOWN_MISSES", [EXAMPLE_MISS])
 class Verdicts(unittest.TestCase):
     def test_run_without_rounds_exercises_nothing(self) -> None:
-        for verdict in judge([History([RunBegan(0, seed=0, nodes=3)])]):
-            self.assertEqual(verdict.status, Status.NOT_EXERCISED, verdict.promise.name)
+        verdicts = judge([History([RunBegan(0, seed=0, nodes=3)])])
+        self.assertEqual(not_exercised(verdicts), [promise.name for promise in all_promises()])
 
     def test_known_miss_does_not_fail_the_run(self) -> None:
         story = Story(Fault.LEAVE)

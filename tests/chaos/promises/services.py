@@ -1,0 +1,90 @@
+"""Promises about the services that an agent keeps for its own host."""
+
+from collections.abc import Iterator
+
+from history.entries import (
+    Deregistering,
+    OwnServices,
+    PowerLost,
+    Recovering,
+    Registered,
+    Stopped,
+    TakenOut,
+)
+from history.index import NEVER, History
+from promises.promise import Cases, Held, Kind, Quote, Violation, promise
+
+# A killed agent may lose the check results of this many last seconds.
+UNSAVED_SECONDS = 3
+
+
+@promise(
+    Kind.SAFETY,
+    Quote("An agent keeps each service, with its checks, across restarts and reloads."),
+    Quote("A leaving agent withdraws its services until its next start."),
+)
+def services_are_kept(history: History) -> Cases:
+    """From its first answer on, an agent lists the configured and the registered services."""
+    for seen in _before_leave(history):
+        if "conf" not in seen.statuses:
+            yield Violation(seen.time, "configured", f"n{seen.process.node} has lost conf")
+    for registered in history.all(Registered):
+        end = _end(history, registered, Deregistering)
+        for seen in _answers(history, registered.node, registered.time, end):
+            if registered.service not in seen.statuses:
+                detail = f"n{registered.node} has lost {registered.service}"
+                yield Violation(seen.time, "registered", detail)
+            elif history.started(seen.process) > registered.time:
+                yield Held()
+
+
+@promise(
+    Kind.SAFETY,
+    Quote(
+        "A service that fails a check or is in maintenance stays out across restarts and reloads."
+    ),
+    Quote("An agent that is killed may lose the probe results and TTL expiries of its last 3 s"),
+)
+def failed_service_stays_out(history: History) -> Cases:
+    """Until the cause ends, the agent does not list the service as running or with a warning."""
+    for out in history.all(TakenOut):
+        if not out.is_confirmed and _was_killed_before_saving(history, out):
+            continue
+        for seen in _answers(history, out.node, out.time, _end(history, out, Recovering)):
+            status = seen.statuses.get(out.service, "")
+            if status.startswith(("running", "warning")):
+                detail = f"n{out.node} lists {out.service} as {status}"
+                yield Violation(seen.time, "healthy", detail)
+            elif history.started(seen.process) > out.time:
+                yield Held()
+
+
+def _end(
+    history: History, begin: Registered | TakenOut, kind: type[Deregistering | Recovering]
+) -> float:
+    """Returns the time of the next entry of this kind about the service, or of a power loss."""
+    ends = [entry.time for entry in history.all(PowerLost) if entry.node == begin.node]
+    for entry in history.all(kind):
+        if (entry.node, entry.service) == (begin.node, begin.service):
+            ends.append(entry.time)
+    return min((time for time in ends if time >= begin.time), default=NEVER)
+
+
+def _answers(history: History, node: int, since: float, until: float) -> Iterator[OwnServices]:
+    for seen in _before_leave(history):
+        if seen.process.node == node and since <= seen.asked and seen.time <= until:
+            yield seen
+
+
+def _before_leave(history: History) -> list[OwnServices]:
+    return [seen for seen in history.all(OwnServices) if seen.time < history.stopped(seen.process)]
+
+
+def _was_killed_before_saving(history: History, out: TakenOut) -> bool:
+    for stopped in history.all(Stopped):
+        if stopped.process.node != out.node or stopped.signal != "SIGKILL":
+            continue
+        # The lab may note the result just after it has killed the agent.
+        if -1 < history.running_time(out.node, out.time, stopped.time) < UNSAVED_SECONDS:
+            return True
+    return False
