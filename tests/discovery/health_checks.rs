@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::sync::{Arc, Mutex};
 
 use serde_json::{Value, json};
@@ -209,6 +209,28 @@ fn checks_resolve_names_at_the_dns_server_of_the_agent() {
     expect_status(&api, "web", "starting", "cannot resolve web.chisme.test");
     dns.publish(&[("web.chisme.test", &[server.addr.ip()])]);
     expect_status(&api, "web", "running", "");
+}
+
+#[test]
+fn names_without_an_answer_do_not_fail_the_checks_of_other_names() {
+    let place = AgentFixture::new();
+    let Some(dns) = Dns::on_loopback(&place.loopback) else { return };
+    // This second server never answers, so a name that the first one lacks takes the whole timeout.
+    let socket = UdpSocket::bind((place.loopback.ip(1), 0)).expect("a free port");
+    let silent = socket.local_addr().expect("bound").to_string();
+    let server = WebServer::start(&place.loopback);
+    dns.publish(&[("web.chisme.test", &[server.addr.ip()])]);
+    let agent = place.start(&["--dns-server", &dns.addr(), "--dns-server", &silent]);
+    let url = format!("http://web.chisme.test:{}/", server.addr.port());
+    put(&agent, "/v1/services/web", &json!({ "port": 80, "check": check(&url) }));
+    expect_status(&Api::of(place.path()), "web", "running", "");
+
+    let dead: Vec<_> = (0..300).map(|n| check(&format!("http://n{n}.chisme.test/"))).collect();
+    put(&agent, "/v1/services/dead", &json!({ "port": 81, "checks": dead }));
+    // If each run waited for its turn behind the dead names, these would take over ten minutes.
+    let runs = || server.requests.lock().expect("not poisoned").len();
+    let before = runs();
+    until("the healthy service is still checked", || runs() > before + 20);
 }
 
 /// This test needs a network namespace, and reads `/proc`.

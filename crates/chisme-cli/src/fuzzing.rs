@@ -85,13 +85,12 @@ impl Agent {
         let Some(file) = before.to_file() else { return 0 };
         let Loaded { mut state, lost } = DesiredState::from_file(&file);
         assert!(lost.is_empty(), "cannot restore {lost:?} from {}", file.escape_ascii());
+        assert!(state.to_file().as_ref() == Some(&file), "{} has changed", file.escape_ascii());
         let record = state.record(Detail::Full);
         record.check().expect("the node accepts the record");
         let published = before.record(Detail::Full);
         assert_eq!(record.tags, published.tags);
         assert!(record.services.keys().eq(published.services.keys()));
-        assert_eq!(state.checks().len(), before.checks().len());
-        assert_eq!(state.probes().len(), before.probes().len());
         while let Some(deadline) = state.next_deadline() {
             state.expire(deadline);
         }

@@ -67,26 +67,27 @@ def last_event_id(history: History) -> Cases:
 
 def _replay(history: History, reader: Reader) -> Cases:
     up: set[int | None] = set()
-    # The members whose last event is `left`. Any other member that is not up may be down.
-    left: set[int | None] = set()
+    # The members whose last event is `down`, and those that the snapshot does not list.
+    down: set[int | None] = set()
     for entry in history.seen_by(reader):
         if isinstance(entry, Snapshot):
             up = set(entry.up)
-            left.clear()
+            down = set(history.nodes) - up
             if entry.members_up != len(up):
                 yield Violation(entry.time, "wrong count", f"a snapshot of n{reader.node}")
         if not isinstance(entry, MemberEvent):
             continue
 
         was_up = entry.peer in up
-        is_left_after_down = entry.kind == "left" and entry.peer not in left
+        is_left_after_down = entry.kind == "left" and entry.peer in down
         if entry.kind == "up":
             up.add(entry.peer)
-            left.discard(entry.peer)
         elif entry.kind in ("down", "left"):
             up.discard(entry.peer)
-        if entry.kind == "left":
-            left.add(entry.peer)
+        if entry.kind == "down":
+            down.add(entry.peer)
+        elif entry.kind in ("up", "left"):
+            down.discard(entry.peer)
 
         detail = f"n{reader.node} reports {entry.kind} for n{entry.peer}"
         if entry.kind == "up" and was_up:

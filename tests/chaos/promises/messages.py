@@ -124,11 +124,18 @@ def missed_before_gap(history: History) -> Cases:
                 # `sender_order` reports it.
                 continue
             due = predecessors[message.name]
+            # Each process is looked up once, because a new reader skips thousands of messages.
+            unknown = None
+            while due is not None and due.sent > newest[node]:
+                if due.sender != unknown and _is_known(history, due, message, reader, entry.time):
+                    break
+                unknown = due.sender
+                due = predecessors[due.name]
             missed = warned.pop(node, -NEVER)
             if due is not None and due.sent > newest[node]:
                 if missed >= due.sent:
                     yield Held()
-                elif _is_known(history, due.sender, message, reader, entry.time):
+                else:
                     detail = f"{entry.reader.describe()} got {message.name} without {due.name}"
                     yield Violation(entry.time, "gap", detail)
             newest[node] = message.sent
@@ -244,11 +251,9 @@ def _ended_in_other_cluster(history: History, sender: Process, reader: Process) 
     return sender not in cluster
 
 
-def _is_known(
-    history: History, sender: Process, later: Message, reader: Process, time: float
-) -> bool:
-    """Returns whether a reader that gets the later message knew this process of the same node."""
-    return sender == later.sender or sender in history.processes_met(reader, time)
+def _is_known(history: History, due: Message, got: Message, reader: Process, time: float) -> bool:
+    """Returns whether a reader that gets one message knew the process that sent an earlier one."""
+    return due.sender == got.sender or due.sender in history.processes_met(reader, time)
 
 
 def _may_be_first(history: History, process: Process, time: float) -> bool:

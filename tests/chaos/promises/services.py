@@ -43,7 +43,10 @@ def services_are_kept(history: History) -> Cases:
     Quote(
         "A service that fails a check or is in maintenance stays out across restarts and reloads."
     ),
-    Quote("An agent that is killed may lose the probe results and TTL expiries of its last 3 s"),
+    Quote(
+        "An agent that is killed may lose the probe results and TTL expiries of the last 3 s in"
+        " which it ran"
+    ),
 )
 def failed_service_stays_out(history: History) -> Cases:
     """Until the cause ends, the agent does not list the service as running or with a warning."""

@@ -114,6 +114,14 @@ impl From<Check> for CheckPlan {
 }
 
 impl CheckPlan {
+    /// Returns whether two checks send the same request, perhaps at other intervals.
+    pub(crate) fn sends_the_same(&self, other: &Self) -> bool {
+        self.target == other.target
+            && self.method == other.method
+            && self.headers == other.headers
+            && self.body == other.body
+    }
+
     /// Checks that the settings fit the target.
     pub(crate) fn validate(&self) -> Result<(), ParseCheckError> {
         let has_request = self.method.is_some() || !self.headers.is_empty() || self.body.is_some();

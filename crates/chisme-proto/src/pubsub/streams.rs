@@ -291,12 +291,13 @@ impl PubSub {
         while let Some((&earlier, _)) = self.streams.gaps.range(oldest..origin).next() {
             self.give_up(earlier, cx);
         }
+        let mut earlier = self.streams.all.range_mut(oldest..origin);
+        let Some((_, previous)) = earlier.rfind(|(_, stream)| stream.has_begun()) else { return };
+        let end = std::mem::replace(&mut previous.end, End::Closed);
         // The `Missed` of a crash does not mark the end of a stream if repaired messages have
-        // followed it. Without this, 17 of 1,200 seeds fail
+        // followed it. Without this rule, 17 of 1,200 seeds fail the test
         // `missed_comes_before_each_gap_under_random_faults`.
-        if let Some((_, previous)) =
-            self.streams.all.range_mut(oldest..origin).rfind(|(_, stream)| stream.has_begun())
-            && let End::Open(Some(delivered)) = std::mem::replace(&mut previous.end, End::Closed)
+        if let End::Open(Some(delivered)) = end
             && !self.missed.has_come_after(delivered)
         {
             self.missed.report(Doubt::MemberDown, cx);

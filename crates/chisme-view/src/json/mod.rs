@@ -364,7 +364,7 @@ mod schema {
     pub(super) fn service_status() -> ObjectBuilder {
         one_of(
             &["starting", "running", "draining", "paused", "failing", "warning"],
-            "Only running services receive requests.",
+            "Only services with the status running or warning receive requests.",
         )
     }
 

@@ -85,7 +85,8 @@ impl PublishedPort {
         }
     }
 
-    /// No published address answers. Loopback serves only a node that is on loopback itself.
+    /// Handles a service that answers at no published address. Listening on loopback is enough only
+    /// if the node itself is on loopback.
     async fn try_loopback(
         &self,
         instance: &Instance,

@@ -7,7 +7,7 @@ use tokio::time::{Instant, MissedTickBehavior};
 
 use super::probe;
 use super::published::PublishedPort;
-use super::tcp::{Dialer, is_resource_exhaustion};
+use super::tcp::{Dialer, Failure, is_resource_exhaustion};
 use crate::agent::desired::check::{CheckResult, Health};
 use crate::agent::timeout::within;
 use crate::api::health_check::CheckPlan;
@@ -47,25 +47,33 @@ pub(crate) async fn repeat(
     loop {
         begin.tick().await;
         let outcome = within(timeout, probe::run(&plan, &dialer, port.as_mut())).await;
-        let result = match outcome {
-            Some(Err(error)) if is_resource_exhaustion(&*error) => {
-                if unchecked_since.get_or_insert_with(Instant::now).elapsed() < MAX_UNCHECKED_TIME {
-                    continue;
-                }
-                critical(&format!("the agent cannot run the check: {}", probe::reason(&*error)))
-            }
-            outcome => {
-                unchecked_since = None;
-                match outcome {
-                    Some(Ok(result)) => result,
-                    Some(Err(error)) => critical(&probe::reason(&*error)),
-                    None => critical(&format!("no response within {}", format_duration(timeout))),
-                }
-            }
-        };
+        let outcome = outcome.unwrap_or_else(|| {
+            Err(format!("no response within {}", format_duration(timeout)).into())
+        });
+        let Some(result) = result_of(outcome, &mut unchecked_since) else { continue };
         if streak.add(result.health, &plan) && reported.as_ref() != Some(&result) {
             reported = Some(result.clone());
             changed(result).await;
+        }
+    }
+}
+
+/// Returns the result of one run. None if the check keeps its last result, because the agent has
+/// only recently run out of resources.
+fn result_of(
+    outcome: Result<CheckResult, Failure>,
+    unchecked_since: &mut Option<Instant>,
+) -> Option<CheckResult> {
+    match outcome {
+        Err(error) if is_resource_exhaustion(&*error) => {
+            if unchecked_since.get_or_insert_with(Instant::now).elapsed() < MAX_UNCHECKED_TIME {
+                return None;
+            }
+            Some(critical(&format!("the agent cannot run the check: {}", probe::reason(&*error))))
+        }
+        outcome => {
+            *unchecked_since = None;
+            Some(outcome.unwrap_or_else(|error| critical(&probe::reason(&*error))))
         }
     }
 }
@@ -121,6 +129,17 @@ mod tests {
             changes.push(if streak.add(health, &plan) { result } else { '.' });
         }
         assert_eq!(changes, ".....-.-.+..+.++..-");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn check_that_the_agent_cannot_run_fails_after_thirty_seconds() {
+        let mut unchecked_since = None;
+        for (seconds, health) in [(0, None), (29, None), (1, Some(Health::Critical))] {
+            tokio::time::advance(Duration::from_secs(seconds)).await;
+            let error = std::io::Error::from(rustix::io::Errno::MFILE);
+            let result = result_of(Err(error.into()), &mut unchecked_since);
+            assert_eq!(result.map(|result| result.health), health);
+        }
     }
 
     #[tokio::test]

@@ -1,14 +1,18 @@
 //! Opens the TCP connection of a health check, and tells local errors of the agent from service failures.
 
+use std::collections::BTreeMap;
 use std::error::Error;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 
-use chisme::seed::Resolver;
+use chisme::seed::{Resolver, SeedError};
+use parking_lot::Mutex;
 use rustix::io::Errno;
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
+
+use crate::agent::desired::change::MAX_CHECKS;
 
 /// The maximum number of DNS lookups that run at once. During an outage, each holds several sockets
 /// for seconds.
@@ -21,11 +25,19 @@ pub(super) type Failure = Box<dyn Error + Send + Sync>;
 pub(crate) struct Dialer {
     resolver: Resolver,
     lookups: Arc<Semaphore>,
+    /// The addresses of each name whose last lookup has succeeded, for at most [`MAX_CHECKS`] names.
+    /// They are used only while all lookups are taken, so that names which get no answer do not
+    /// make the checks of other names fail.
+    last_addresses: Arc<Mutex<BTreeMap<String, Vec<IpAddr>>>>,
 }
 
 impl Dialer {
     pub(crate) fn new(resolver: Resolver) -> Self {
-        Self { resolver, lookups: Arc::new(Semaphore::new(MAX_LOOKUPS)) }
+        Self {
+            resolver,
+            lookups: Arc::new(Semaphore::new(MAX_LOOKUPS)),
+            last_addresses: Arc::default(),
+        }
     }
 
     /// Connects to `HOST:PORT`, trying each address of the host in turn.
@@ -62,9 +74,32 @@ impl Dialer {
         if !local.is_empty() {
             return Ok(local);
         }
-        let _lookup = self.lookups.acquire().await.expect("the semaphore is never closed");
-        let found = self.resolver.addresses(host).await;
-        found.map_err(|error| io::Error::other(format!("cannot resolve {host}: {error}")))
+        let _lookup = match self.lookups.try_acquire() {
+            Ok(permit) => permit,
+            Err(_) => {
+                if let Some(last) = self.last_addresses.lock().get(host) {
+                    return Ok(last.clone());
+                }
+                self.lookups.acquire().await.expect("the semaphore is never closed")
+            }
+        };
+        // The check may time out, and drop this future.
+        self.last_addresses.lock().remove(host);
+        let found = self.resolver.addresses(host).await.map_err(|error| explain(host, &error))?;
+        let mut last_addresses = self.last_addresses.lock();
+        if last_addresses.len() >= MAX_CHECKS {
+            last_addresses.pop_first();
+        }
+        last_addresses.insert(host.to_owned(), found.clone());
+        Ok(found)
+    }
+}
+
+/// The resolver does not tell whether it lacked a socket, so this tries to open one.
+fn explain(host: &str, error: &SeedError) -> io::Error {
+    match UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)) {
+        Err(local) if is_resource_exhaustion(&local) => local,
+        _ => io::Error::other(format!("cannot resolve {host}: {error}")),
     }
 }
 

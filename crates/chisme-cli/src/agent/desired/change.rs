@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use chisme::{RecordError, Service, ServiceStatus};
 
-use super::check::{CheckDefinition, CheckResult, Health};
+use super::check::{CheckDefinition, Health};
 use crate::api::services::{Offer, TagChanges};
 
 /// The maximum number of health checks of one agent.
@@ -59,7 +59,8 @@ pub(crate) enum Change {
     /// Sets the result of a TTL check, and restarts its TTL.
     UpdateTtl {
         id: String,
-        result: CheckResult,
+        health: Health,
+        note: String,
     },
     StartMaintenance {
         scope: Scope,
@@ -146,8 +147,9 @@ impl Scope {
         }
     }
 
-    /// Returns the id of the check that stands for a lost entry of the state file.
-    pub(super) fn lost_entry_id(&self) -> String {
+    /// Returns the id for a lost check whose own id is unknown or taken. For the node, that is the
+    /// id of maintenance mode, so that ending the maintenance removes the check.
+    pub(super) fn lost_check_id(&self) -> String {
         match self {
             Self::Node => self.maintenance_id(),
             Self::Service(id) => format!("_lost:{id}"),

@@ -40,7 +40,8 @@ pub(crate) enum CheckKind {
     Ttl(#[serde(with = "duration")] Duration),
     /// Maintenance mode, which is critical until it is removed.
     Maintenance,
-    /// Replaces a check from a damaged entry of the state file. It is critical until it is removed.
+    /// Stands for a check that the service or node has lost, for example with a damaged entry of
+    /// the state file. It is critical until it is removed.
     Lost,
 }
 
@@ -62,7 +63,7 @@ pub(crate) enum Health {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct CheckResult {
     pub(crate) health: Health,
-    /// Why the check does not pass, or the note of a heartbeat.
+    /// Why the check does not pass.
     pub(crate) output: String,
     /// The address to publish, if the service does not listen on all addresses of its node.
     pub(crate) address: Option<IpAddr>,
@@ -78,6 +79,10 @@ pub(crate) struct Check {
     pub(crate) definition: Arc<CheckDefinition>,
     #[serde(serialize_with = "serialize_result")]
     pub(crate) result: CheckResult,
+    /// The note of the last heartbeat. It often contains the time, so a new note is neither saved
+    /// nor published.
+    #[serde(skip)]
+    note: String,
     #[serde(skip, default = "ProbeId::new")]
     pub(super) probe_id: ProbeId,
     /// The revision in which the saved part of the check last changed.
@@ -99,7 +104,7 @@ impl CheckKind {
     /// Returns whether a result of one check also holds for the other.
     pub(super) fn tests_the_same(&self, other: &Self) -> bool {
         match (self, other) {
-            (Self::Probe(plan), Self::Probe(other)) => plan.target == other.target,
+            (Self::Probe(plan), Self::Probe(other)) => plan.sends_the_same(other),
             (Self::Ttl(_), Self::Ttl(_)) => true,
             _ => false,
         }
@@ -117,21 +122,14 @@ impl CheckResult {
     pub(crate) fn new(health: Health, output: impl Into<String>) -> Self {
         Self { health, output: output.into(), address: None }
     }
-
-    /// Returns the part of the result that survives a restart.
-    fn saved(&self) -> Self {
-        match self.health {
-            // Notes often contain the time, and must not cause a write for each heartbeat.
-            Health::Passing => Self { output: String::new(), ..*self },
-            // A restored service needs a real result.
-            Health::Presumed => Self::new(Health::Starting, ""),
-            Health::Warning | Health::Starting | Health::Critical => self.clone(),
-        }
-    }
 }
 
+/// Saves a presumption as no result, because a restored service needs a real result.
 fn serialize_result<S: Serializer>(result: &CheckResult, to: S) -> Result<S::Ok, S::Error> {
-    result.saved().serialize(to)
+    match result.health {
+        Health::Presumed => CheckResult::new(Health::Starting, "").serialize(to),
+        _ => result.serialize(to),
+    }
 }
 
 impl ProbeId {
@@ -146,11 +144,18 @@ impl Check {
         Self {
             definition: Arc::new(definition),
             result,
+            note: String::new(),
             probe_id: ProbeId::new(),
             revision: step.revision,
             reported_at: step.now,
             health_since: step.now,
         }
+    }
+
+    /// Returns a critical check of the kind [`CheckKind::Lost`].
+    pub(super) fn lost(id: String, reason: &str, step: Step) -> Self {
+        let result = CheckResult::new(Health::Critical, reason);
+        Self::new(CheckDefinition::new(id, CheckKind::Lost), result, step)
     }
 
     /// Returns this check with a new definition that [tests the same](CheckKind::tests_the_same).
@@ -187,17 +192,38 @@ impl Check {
         if result.health != self.result.health {
             self.health_since = step.now;
         }
-        if result.saved() != self.result.saved() || result.health != self.result.health {
+        if result != self.result {
             self.revision = step.revision;
         }
         self.reported_at = step.now;
         self.result = result;
     }
 
+    /// Takes the heartbeat of a TTL check. The note that came with a change of health is its reason.
+    pub(super) fn heartbeat(&mut self, health: Health, note: String, step: Step) {
+        let has_reason = !self.result.output.is_empty() && !self.has_expired();
+        let reason = match health {
+            Health::Passing => "",
+            _ if health == self.result.health && has_reason => &self.result.output,
+            _ => &note,
+        };
+        self.report(CheckResult::new(health, reason), step);
+        self.note = note;
+    }
+
+    /// Returns the latest note or reason, for the Consul API.
+    pub(crate) fn output(&self) -> &str {
+        if self.note.is_empty() { &self.result.output } else { &self.note }
+    }
+
+    fn has_expired(&self) -> bool {
+        self.result.health == Health::Critical && self.result.output == TTL_EXPIRED
+    }
+
     /// Returns when the TTL expires. None if the check has no TTL, or if it has expired.
     pub(super) fn ttl_deadline(&self) -> Option<RunTime> {
         let CheckKind::Ttl(ttl) = self.kind() else { return None };
-        if self.result.health == Health::Critical && self.result.output == TTL_EXPIRED {
+        if self.has_expired() {
             return None;
         }
         Some(self.reported_at + *ttl)
@@ -208,6 +234,7 @@ impl Check {
         if self.ttl_deadline().is_some_and(|deadline| deadline <= step.now) {
             tracing::warn!("the TTL of the check {} has expired", self.id());
             self.report(CheckResult::new(Health::Critical, TTL_EXPIRED), step);
+            self.note.clear();
         }
     }
 

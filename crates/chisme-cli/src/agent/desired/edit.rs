@@ -7,7 +7,7 @@ use chisme::{Job, Record, Service, ServiceStatus};
 
 use super::change::{Change, MAX_CHECKS, NewCheck, OtherChecks, Refusal, Scope, StatusLifetime};
 use super::check::{Check, CheckDefinition, CheckKind, CheckResult, Health};
-use super::service::{Checks, LocalService, NewProbes, Registration, Source};
+use super::service::{Checks, LocalService, NewProbes, Registration, Source, place};
 use super::state::{DesiredState, Phase};
 use super::step::{Revision, Step};
 use crate::api::health_check::CheckPlan;
@@ -41,13 +41,15 @@ impl DesiredState {
             Change::Deregister { id, owner } => self.deregister(&id, owner.as_deref())?,
             Change::PutCheck(scope, check) => {
                 self.expect_registered(&scope)?;
-                self.put_check(&scope, check, step);
+                self.put_check(&scope, check, NewProbes::Presumed, step);
             }
             Change::RemoveCheck(id) => _ = self.take_check(&id).ok_or(Refusal::UnknownCheck(id))?,
-            Change::UpdateTtl { id, result } => return self.update_ttl(id, result, step),
+            Change::UpdateTtl { id, health, note } => {
+                return self.update_ttl(id, health, note, step);
+            }
             Change::StartMaintenance { scope, reason } => {
                 self.expect_registered(&scope)?;
-                self.put_check(&scope, maintenance(&scope, reason), step);
+                self.put_check(&scope, maintenance(&scope, reason), NewProbes::Starting, step);
             }
             Change::EndMaintenance(scope) => {
                 self.expect_registered(&scope)?;
@@ -103,7 +105,7 @@ impl DesiredState {
         let service = self.entry(&id);
         service.register(Registration::new(Source::Request, definition, plans, step), step);
         // The request replaces the registration and the status that were lost.
-        service.checks.remove(&Scope::Service(id).lost_entry_id());
+        service.checks.remove(&Scope::Service(id).lost_check_id());
     }
 
     fn register_with_checks(
@@ -120,9 +122,12 @@ impl DesiredState {
                 *id == maintenance_id || checks.iter().any(|new| new.definition.id == *id)
             });
         }
+        let active = self.entry(&definition.id).active();
+        let has_moved = active.is_none_or(|old| place(&old.definition) != place(&definition));
+        let new_probes = if has_moved { NewProbes::Starting } else { NewProbes::Presumed };
         self.register(definition, Vec::new(), step);
         for check in checks {
-            self.put_check(&scope, check, step);
+            self.put_check(&scope, check, new_probes, step);
         }
     }
 
@@ -142,7 +147,7 @@ impl DesiredState {
             return Err(Refusal::not_registered(id));
         }
         service.set_status(status, lifetime);
-        // This is how an operator accepts the loss of a damaged entry.
+        // This is how an operator accepts the loss of a check.
         if owner.is_none() && status == ServiceStatus::Running {
             service.checks.retain(|_, check| *check.kind() != CheckKind::Lost);
         }
@@ -165,29 +170,56 @@ impl DesiredState {
         Ok(())
     }
 
-    fn put_check(&mut self, scope: &Scope, new: NewCheck, step: Step) {
-        let NewCheck { definition, health } = new;
-        let check = match self.take_check(&definition.id) {
-            Some((old_scope, old))
-                if old_scope == *scope && old.kind().tests_the_same(&definition.kind) =>
-            {
+    /// `new_probes` applies to a probe that replaces a passing check, but tests something else.
+    fn put_check(&mut self, scope: &Scope, new: NewCheck, new_probes: NewProbes, step: Step) {
+        let NewCheck { definition, mut health } = new;
+        let id = definition.id.clone();
+        let old = match self.take_check(&id) {
+            Some((old_scope, old)) if old_scope == *scope => Some(old),
+            Some((old_scope, _)) => {
+                self.note_moved_check(&old_scope, &id, step);
+                None
+            }
+            None => None,
+        };
+        let check = match old {
+            Some(old) if old.kind().tests_the_same(&definition.kind) => {
                 old.redefined(definition, step)
             }
-            _ => Check::new(definition, CheckResult::new(health, ""), step),
+            old => {
+                let was_working = old.is_some_and(|old| !old.result.health.is_failing());
+                let is_probe = matches!(definition.kind, CheckKind::Probe(_));
+                if was_working && is_probe && new_probes == NewProbes::Presumed {
+                    health = Health::Presumed;
+                }
+                Check::new(definition, CheckResult::new(health, ""), step)
+            }
         };
-        self.checks_mut(scope).insert(check.id().to_owned(), check);
+        self.checks_mut(scope).insert(id, check);
+    }
+
+    /// Another service has taken the id of a check, which Consul allows. The service that had the
+    /// check must not pass for ever without it.
+    fn note_moved_check(&mut self, from: &Scope, id: &str, step: Step) {
+        if *from == Scope::Node {
+            return;
+        }
+        let reason = format!("the ID of its check {id} is now used elsewhere");
+        let lost = Check::lost(from.lost_check_id(), &reason, step);
+        self.checks_mut(from).insert(from.lost_check_id(), lost);
     }
 
     fn update_ttl(
         &mut self,
         id: String,
-        result: CheckResult,
+        health: Health,
+        note: String,
         step: Step,
     ) -> Result<Revision, Refusal> {
         let Some(scope) = self.scope_of(&id) else { return Err(Refusal::UnknownCheck(id)) };
         let check = self.checks_mut(&scope).get_mut(&id).expect("the check is in its scope");
         match check.kind() {
-            CheckKind::Ttl(_) => check.report(result, step),
+            CheckKind::Ttl(_) => check.heartbeat(health, note, step),
             // This error makes the client register the check again.
             CheckKind::Lost => return Err(Refusal::UnknownCheck(id)),
             CheckKind::Probe(_) | CheckKind::Maintenance => return Err(Refusal::NoTtl(id)),
@@ -230,7 +262,7 @@ impl DesiredState {
         Some((scope, check))
     }
 
-    /// Checks that the record is valid whatever the checks report: a status always takes one byte.
+    /// Checks the number of checks, and the record without the details that can be left out.
     pub(super) fn check_limits(&self) -> Result<(), Refusal> {
         if self.count_checks() > MAX_CHECKS {
             return Err(Refusal::TooManyChecks);

@@ -1,6 +1,6 @@
 //! The desired state of the agent's node: its tags, services and health checks, as a state machine.
 //!
-//! This module does no I/O and reads no clock. The configuration file and both HTTP APIs parse
+//! This module uses no file, socket or clock. The configuration file and both HTTP APIs parse
 //! their input into a [`Change`](change::Change). The record and the state file are computed from
 //! the state, and the record is never read back. `registry` owns the value and does the I/O.
 //!
@@ -20,7 +20,7 @@ pub(crate) mod check;
 mod edit;
 pub(crate) mod record;
 pub(crate) mod saved;
-mod service;
+pub(crate) mod service;
 pub(crate) mod state;
 pub(crate) mod step;
 #[cfg(test)]

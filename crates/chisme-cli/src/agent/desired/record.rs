@@ -16,7 +16,7 @@ const MAX_REASON_CHARS: usize = 120;
 /// The bytes that encode the lengths of a metadata key and a reason, at most.
 const LENGTH_BYTES: usize = 4;
 
-/// Details leave a part of the record to the candidates of leader elections.
+/// Details are added up to this size. The candidates of leader elections need room, too.
 const MAX_DETAILED_BYTES: usize = MAX_RECORD_BYTES - 1_024;
 
 /// How much a record says about the checks.

@@ -15,7 +15,7 @@ use fnv::FnvHasher;
 use serde::{Deserialize, Serialize};
 
 use super::change::Scope;
-use super::check::{Check, CheckDefinition, CheckKind, CheckResult, Health};
+use super::check::{Check, CheckKind};
 use super::service::{LocalService, Source};
 use super::state::DesiredState;
 use super::step::Step;
@@ -93,14 +93,14 @@ impl DesiredState {
         }
         let Some(index) = index else {
             // The node may have been in maintenance mode.
-            state.add_lost_check(&Scope::Node, Scope::Node.lost_entry_id());
+            state.add_lost_check(&Scope::Node, Scope::Node.lost_check_id());
             return Loaded { state, lost: vec!["an unknown number of entries".to_owned()] };
         };
         let lost = state.replace_missing(index);
         Loaded { state, lost }
     }
 
-    /// Describes the checks that replace damaged entries, and how to remove them.
+    /// Describes the checks of the kind [`CheckKind::Lost`], and how to remove them.
     pub(crate) fn lost_checks(&self) -> Vec<String> {
         let mut problems = Vec::new();
         for (id, check) in &self.node_checks {
@@ -111,12 +111,12 @@ impl DesiredState {
             }
         }
         for (id, service) in &self.services {
-            if !service.checks.values().any(|check| *check.kind() == CheckKind::Lost) {
-                continue;
-            }
+            let lost = service.checks.values().find(|check| *check.kind() == CheckKind::Lost);
+            let Some(lost) = lost else { continue };
+            let reason = lost.output();
             problems.push(match service.active() {
                 Some(_) => format!(
-                    "the service {id} fails, because its status or a check was {LOST_OUTPUT}: register its checks again, or run `chisme services status {id} running`"
+                    "the service {id} fails for lack of a check ({reason}): register it again with its checks, or run `chisme services status {id} running`"
                 ),
                 None => format!(
                     "the service {id} was {LOST_OUTPUT}: register it again, or run `chisme services deregister {id}`"
@@ -130,8 +130,8 @@ impl DesiredState {
         let mut services = BTreeMap::new();
         for (id, service) in &self.services {
             let mut checks: BTreeSet<String> = service.checks.keys().cloned().collect();
-            if must_not_return_running(service) {
-                checks.insert(Scope::Service(id.clone()).lost_entry_id());
+            if has_runtime_override(service) {
+                checks.insert(Scope::Service(id.clone()).lost_check_id());
             }
             services.insert(id.clone(), checks);
         }
@@ -168,15 +168,14 @@ impl DesiredState {
     }
 
     fn add_lost_check(&mut self, scope: &Scope, id: String) {
-        let definition = CheckDefinition::new(id.clone(), CheckKind::Lost);
-        let result = CheckResult::new(Health::Critical, LOST_OUTPUT);
-        self.checks_mut(scope).entry(id).or_insert(Check::new(definition, result, Step::default()));
+        let lost = Check::lost(id.clone(), LOST_OUTPUT, Step::default());
+        self.checks_mut(scope).entry(id).or_insert(lost);
     }
 }
 
 /// Returns whether the configuration file or a lease renewal would undo what was set at run time,
 /// if the entry of this service were lost.
-fn must_not_return_running(service: &LocalService) -> bool {
+fn has_runtime_override(service: &LocalService) -> bool {
     let is_from_file = service.active().is_some_and(|active| active.source == Source::File);
     if service.configured.is_some() && !is_from_file {
         return true;

@@ -101,9 +101,13 @@ impl LocalService {
         let mut new = Registration::new(Source::File, offer.service(id), offer.plans(), step);
         if let Some(old) = self.active() {
             new.inherit_results(old, new_probes, step);
-            let declared = self.configured.as_ref().map_or(old.definition.status, |old| old.status);
+            let status_before = match &self.configured {
+                Some(configured) => configured.status,
+                // The service moves into the file.
+                None => old.definition.status,
+            };
             // A drain stays, unless the file changes the status itself.
-            if declared == offer.status {
+            if offer.status == status_before {
                 new.status = old.status;
                 new.status_until_restart = old.status_until_restart;
             }
@@ -136,7 +140,7 @@ impl LocalService {
                 return Err(Refusal::Permanent(id));
             }
             // These are two instances, of which only one could be published.
-            if !active.is_at_same_place(&new) {
+            if place(&active.definition) != place(&new.definition) {
                 return Err(Refusal::Held { id, port: active.definition.port });
             }
         }
@@ -272,11 +276,6 @@ impl Registration {
         self.checks.iter().all(|check| check.result.health != Health::Starting)
     }
 
-    pub(super) fn is_at_same_place(&self, other: &Self) -> bool {
-        self.definition.port == other.definition.port
-            && self.definition.address == other.definition.address
-    }
-
     fn is_renewed_by(&self, new: &Self) -> bool {
         let same_probes =
             self.checks.iter().map(Check::kind).eq(new.checks.iter().map(Check::kind));
@@ -285,7 +284,7 @@ impl Registration {
 
     /// Takes over what the checks of the replaced registration have found.
     fn inherit_results(&mut self, old: &Self, new_probes: NewProbes, step: Step) {
-        if !self.is_at_same_place(old) {
+        if place(&self.definition) != place(&old.definition) {
             return;
         }
         let was_working = !old.checks.iter().any(|check| check.result.health.is_failing());
@@ -300,4 +299,9 @@ impl Registration {
             }
         }
     }
+}
+
+/// Returns the address and the port of a service. A check result holds only for that place.
+pub(crate) fn place(service: &Service) -> (String, u16) {
+    (service.address.clone(), service.port)
 }

@@ -116,6 +116,7 @@ impl DesiredState {
         let step = self.step(now);
         let mut state = self.clone();
         let revision = state.edit(change, step)?;
+        // A heartbeat that changes nothing returns an earlier revision.
         if revision == step.revision {
             state.finish(step);
             state.check_limits()?;
@@ -129,7 +130,8 @@ impl DesiredState {
         let Some((subject, check)) = self.probe_mut(probe) else { return };
         let before = check.result.health;
         check.report(result, step);
-        if check.revision != step.revision {
+        let has_changed = check.revision == step.revision;
+        if !has_changed {
             return;
         }
         let CheckResult { health, output, .. } = &check.result;

@@ -161,8 +161,7 @@ fn service_that_stays_critical_is_deregistered_after_at_least_a_minute() {
     let mut host = Host::new();
     let mut check = ttl_check("beat", Health::Critical);
     check.definition.deregister_after = Some(Duration::from_secs(1));
-    let (service, checks) = (Service::new("web", 80), vec![check]);
-    let register = Change::RegisterWithChecks { service, checks, others: OtherChecks::Keep };
+    let register = with_check("web", 80, check);
     host.apply(register.clone());
     host.wait(59);
     host.apply(register);
@@ -174,12 +173,44 @@ fn service_that_stays_critical_is_deregistered_after_at_least_a_minute() {
 #[test]
 fn heartbeat_with_a_new_note_changes_nothing() {
     let mut host = Host::new();
-    host.apply(Change::PutCheck(Scope::Node, ttl_check("beat", Health::Passing)));
-    let before = host.clone();
-    let result = CheckResult::new(Health::Passing, "alive at 12:00");
-    host.apply(Change::UpdateTtl { id: "beat".to_owned(), result });
-    assert_eq!(host.state.checks()[0].1.result.output, "alive at 12:00");
-    assert_eq!((host.state.revision(), host.file()), (before.state.revision(), before.file()));
+    host.apply(Change::PutCheck(Scope::Node, ttl_check("beat", Health::Critical)));
+    for health in [Health::Critical, Health::Warning, Health::Passing] {
+        host.apply(Change::UpdateTtl { id: "beat".to_owned(), health, note: "12:00".to_owned() });
+        let before = host.clone();
+        host.apply(Change::UpdateTtl { id: "beat".to_owned(), health, note: "12:01".to_owned() });
+        assert_eq!(host.state.checks()[0].1.output(), "12:01");
+        assert_eq!((host.state.revision(), host.file()), (before.state.revision(), before.file()));
+    }
+}
+
+fn with_check(id: &str, port: u16, check: NewCheck) -> Change {
+    let (service, checks) = (Service::new(id, port), vec![check]);
+    Change::RegisterWithChecks { service, checks, others: OtherChecks::Keep }
+}
+
+#[test]
+fn service_fails_if_another_one_takes_the_id_of_its_check() {
+    let mut host = Host::new();
+    host.apply(with_check("a", 80, ttl_check("health", Health::Passing)));
+    host.apply(with_check("b", 81, ttl_check("health", Health::Passing)));
+    assert_eq!(host.services(), ["a failing", "b running"]);
+    host.apply(with_check("a", 80, ttl_check("its own", Health::Passing)));
+    assert_eq!(host.services(), ["a running", "b running"]);
+}
+
+#[test]
+fn changed_consul_check_keeps_its_service_running_unless_that_has_moved() {
+    let mut host = Host::new();
+    for (port, target, status) in
+        [(80, 1, "web failing"), (80, 2, "web running"), (81, 3, "web failing")]
+    {
+        let target = format!("tcp://db:{target}");
+        let plan = serde_json::from_value(json!({ "target": target })).expect("valid");
+        let definition = CheckDefinition::new("health".to_owned(), CheckKind::Probe(plan));
+        host.apply(with_check("web", port, NewCheck { definition, health: Health::Critical }));
+        assert_eq!(host.services(), [status]);
+        host.report(&target, Health::Passing);
+    }
 }
 
 #[test]

@@ -91,7 +91,7 @@ impl Registry {
     /// Refuses all further changes, and saves the state for the next start.
     pub(crate) async fn close(&self) {
         self.leave().await;
-        if let Err(error) = self.store.flush().await {
+        if let Err(error) = self.store.close().await {
             tracing::error!("the latest changes to tags and services are lost: {error}");
         }
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chisme::{Cluster, Service};
+use chisme::Cluster;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
@@ -11,6 +11,7 @@ use crate::agent::checks::schedule;
 use crate::agent::checks::tcp::Dialer;
 use crate::agent::desired::change::MAX_CHECKS;
 use crate::agent::desired::check::{CheckResult, ProbeId};
+use crate::agent::desired::service::place;
 use crate::agent::desired::state::Probe;
 
 pub(super) type Report = (ProbeId, CheckResult);
@@ -65,8 +66,4 @@ impl Probes {
         task.spawn(schedule::repeat(plan.clone(), self.dialer.clone(), port, report));
         Running { place: service.map(place), _task: task }
     }
-}
-
-fn place(service: &Service) -> (String, u16) {
-    (service.address.clone(), service.port)
 }

@@ -49,6 +49,8 @@ struct Wanted {
     path: PathBuf,
     /// How often somebody has asked for a write without a pause.
     flushes: u64,
+    /// Whether the next write is the last one.
+    is_closed: bool,
 }
 
 #[derive(Debug, Default)]
@@ -63,7 +65,8 @@ struct Progress {
 impl Store {
     /// Starts the thread, which first saves `state`.
     pub(super) fn start(path: PathBuf, state: Arc<DesiredState>) -> io::Result<Self> {
-        let (wanted, changes) = watch::channel(Wanted { state, path, flushes: 0 });
+        let (wanted, changes) =
+            watch::channel(Wanted { state, path, flushes: 0, is_closed: false });
         let (reporter, progress) = watch::channel(Progress::default());
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
         let thread = std::thread::Builder::new().name("store".to_owned());
@@ -94,22 +97,25 @@ impl Store {
         if self.progress.borrow().saved >= revision { Ok(()) } else { flushed }
     }
 
-    /// Brings the file up to date now. The errors are those of [`saved`](Self::saved).
-    pub(super) async fn flush(&self) -> Result<(), SaveError> {
+    /// Writes the file for the last time, so that this process cannot overwrite what its successor
+    /// saves. The errors are those of [`saved`](Self::saved).
+    pub(super) async fn close(&self) -> Result<(), SaveError> {
+        self.wanted.send_modify(|wanted| wanted.is_closed = true);
+        self.flush().await
+    }
+
+    /// Brings the file up to date now.
+    async fn flush(&self) -> Result<(), SaveError> {
         let mut number = 0;
         self.wanted.send_modify(|wanted| {
             wanted.flushes += 1;
             number = wanted.flushes;
         });
         let mut progress = self.progress.clone();
-        let written = progress.wait_for(|progress| progress.flushes >= number);
-        let Some(progress) = within(SAVE_TIMEOUT, written).await else {
-            return Err(SaveError::Timeout);
-        };
-        match &progress.expect("the thread outlives its handles").error {
-            Some(error) => Err(error.clone()),
-            None => Ok(()),
-        }
+        // The wait also ends when the thread has made its last write.
+        let written = async { _ = progress.wait_for(|progress| progress.flushes >= number).await };
+        within(SAVE_TIMEOUT, written).await.ok_or(SaveError::Timeout)?;
+        self.error().map_or(Ok(()), Err)
     }
 
     /// Returns the error of the last write, if that has failed.
@@ -149,14 +155,19 @@ async fn keep_saved(mut wanted: watch::Receiver<Wanted>, progress: watch::Sender
             last_path.clone_from(&written.path);
         }
         progress.send_modify(|progress| progress.add(&written, result));
-
-        let mut flushes = wanted.clone();
-        match timeout(pause, flushes.wait_for(|wanted| wanted.flushes > written.flushes)).await {
-            Ok(Ok(_)) => continue,
-            Ok(Err(_)) => return,
-            Err(_) => {}
+        if written.is_closed {
+            return;
         }
-        if has_failed || wanted.has_changed().unwrap_or(false) {
+
+        // Sleeps for the pause, unless a client asks for a write.
+        let mut flushes = wanted.clone();
+        let flush = flushes.wait_for(|wanted| wanted.flushes > written.flushes);
+        let is_flush = timeout(pause, flush).await.is_ok();
+        let Ok(has_changed) = wanted.has_changed() else { return };
+        if is_flush {
+            continue;
+        }
+        if has_failed || has_changed {
             pause = (2 * pause).min(MAX_PAUSE);
             continue;
         }
@@ -195,4 +206,28 @@ fn write_durably(path: &Path, content: &[u8]) -> io::Result<()> {
     file.write_all(content)?;
     // Without this, a power loss can leave an empty file, which would count as damaged.
     file.sync_data()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::agent::desired::change::Change;
+    use crate::agent::desired::step::RunTime;
+
+    #[tokio::test]
+    async fn closed_store_leaves_the_file_to_the_next_agent() {
+        let dir = tempfile::tempdir().expect("made");
+        let path = dir.path().join("state.saved");
+        let change = Change::ReplaceTags([("zone".to_owned(), "a".to_owned())].into());
+        let applied = DesiredState::default().apply(change, RunTime::default()).expect("valid");
+        let mut store = Store::start(path.clone(), Arc::new(applied.state)).expect("a thread");
+        while matches!(store.close().await, Err(SaveError::Timeout)) {}
+        assert!(path.exists());
+
+        fs::write(&path, "the successor's").expect("written");
+        store.save(Arc::default());
+        let ended = async { while store.progress.changed().await.is_ok() {} };
+        timeout(Duration::from_secs(60), ended).await.expect("the thread has ended");
+        assert_eq!(fs::read_to_string(&path).expect("it is there"), "the successor's");
+    }
 }

@@ -1,4 +1,4 @@
-//! The task that owns the desired state. After each input it publishes the record, starts and
+//! The task that owns the desired state. After each change it publishes the record, starts and
 //! stops probes, and hands the state to the store. It never waits for the disk.
 
 use std::sync::Arc;

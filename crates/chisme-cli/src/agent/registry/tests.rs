@@ -466,10 +466,9 @@ fn change(request: &Request) -> Change {
             others: OtherChecks::Keep,
         },
         Request::AddTtlCheck(id) => Change::PutCheck(scope(id), ttl_check(id)),
-        Request::Heartbeat(id, health) => Change::UpdateTtl {
-            id: format!("ttl:{id}"),
-            result: CheckResult::new(health, "a note"),
-        },
+        Request::Heartbeat(id, health) => {
+            Change::UpdateTtl { id: format!("ttl:{id}"), health, note: "a note".to_owned() }
+        }
         Request::StartMaintenance(id) => {
             Change::StartMaintenance { scope: scope(id), reason: String::new() }
         }

@@ -50,8 +50,9 @@ fn offer(table: &ServiceTable) -> Offer {
         weight: table.weight,
         metadata: table.metadata.clone(),
         ttl: None,
-        check: table.check.clone(),
-        checks: table.checks.clone(),
+        // Moving a check from one key to the other is no change of the service.
+        check: None,
+        checks: table.check.iter().chain(&table.checks).cloned().collect(),
     }
 }
 
@@ -76,7 +77,7 @@ mod tests {
             metadata = { proto = 'smtp' }\n\
             [[service]]\nname = 'web'\nport = 81\ncheck = { target = 'tcp://localhost:81', interval = '5s' }\n")
         .expect("valid");
-        let plan = services["web"].check.as_ref().expect("it has a check");
+        let plan = &services["web"].checks[0];
         assert_eq!(
             (plan.target.to_string().as_str(), plan.interval.as_secs()),
             ("tcp://localhost:81", 5)

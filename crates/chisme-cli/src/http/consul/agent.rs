@@ -17,7 +17,6 @@ use super::definition::{
 use super::parameters::ConsulQuery;
 use super::rows::{AgentConfig, AgentSelf, CheckRow, MemberRow, ServiceRow};
 use crate::agent::desired::change::{Change, OtherChecks, Scope};
-use crate::agent::desired::check::CheckResult;
 use crate::agent::desired::record::Detail;
 use crate::agent::state::AgentState;
 use crate::http::errors::problem;
@@ -211,8 +210,8 @@ pub(crate) async fn update_check(
 }
 
 async fn update(shared: HandlerState, id: String, update: CheckUpdate) -> Response {
-    let result = CheckResult::new(update.status.into(), shorten(&update.output));
-    apply(&shared, Change::UpdateTtl { id, result }).await
+    let note = shorten(&update.output);
+    apply(&shared, Change::UpdateTtl { id, health: update.status.into(), note }).await
 }
 
 pub(crate) async fn node_maintenance(

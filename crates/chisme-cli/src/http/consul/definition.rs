@@ -263,7 +263,7 @@ impl CheckDefinition {
             time("Interval", self.interval.as_ref())?.ok_or("a check needs an Interval")?;
         let timeout = time("Timeout", self.timeout.as_ref())?.unwrap_or(DEFAULT_TIMEOUT);
         // Consul's interval is the time between two starts. Ours includes the timeout.
-        plan.interval = interval.saturating_add(timeout.min(interval));
+        plan.interval = (interval + timeout.min(interval)).min(duration::MAX);
         plan.timeout = Some(timeout);
         // Consul ignores these in other checks, and some clients always send them.
         if matches!(plan.target, Check::Http(_)) {

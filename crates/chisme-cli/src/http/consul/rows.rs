@@ -289,7 +289,7 @@ impl CheckRow {
                 name: check.definition.name.clone(),
                 status: check.result.health.into(),
                 notes: check.definition.notes.clone(),
-                output: check.result.output.clone(),
+                output: check.output().to_owned(),
                 service_id: service.map(|service| service.id.clone()).unwrap_or_default(),
                 service_name: service.map(|service| service.name.clone()).unwrap_or_default(),
                 service_tags: service.map(tags).unwrap_or_default(),

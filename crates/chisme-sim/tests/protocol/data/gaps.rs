@@ -106,16 +106,13 @@ fn silent_gaps(reader: &Reader, sent: &[Sent]) -> Vec<String> {
         let before = last.insert(sender, (number, false));
         let first_skipped = before.map_or(0, |(previous, _)| previous + 1).min(number);
         let is_warned = before.is_none_or(|(_, is_warned)| is_warned);
-        let skipped = sent[first_skipped..number].iter();
-        let Some(due) = skipped.rev().find(|one| one.sender == sender && one.is_confirmed) else {
-            continue;
-        };
-        if sender == reader.label || (is_warned && last_missed >= due.at) {
-            continue;
-        }
-        // The guarantee covers the processes that the reader's node has known.
-        if reader.met.get(&due.session).is_some_and(|met| met <= at) {
-            gaps.push(format!("{} got {number} without the message before it", reader.label));
+        for due in &sent[first_skipped..number] {
+            // The guarantee covers the processes that the reader's node has known.
+            let is_known = reader.met.get(&due.session).is_some_and(|met| met <= at);
+            let is_due = due.sender == sender && due.is_confirmed && is_known;
+            if is_due && !(is_warned && last_missed >= due.at) {
+                gaps.push(format!("{} got {number} without the message before it", reader.label));
+            }
         }
     }
     gaps

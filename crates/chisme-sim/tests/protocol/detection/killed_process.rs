@@ -94,7 +94,7 @@ fn lifelines_return_soon_after_a_firewall_has_reset_them() {
         ];
         cluster.run_for(secs(300));
         firewall.into_iter().for_each(|fault| _ = cluster.end_fault(fault));
-        cluster.run_for(secs(15));
+        cluster.run_for(secs(11));
         let since = cluster.now();
         cluster.crash("n5");
         cluster.expect_within(millis(50), "all know of the crash", |cluster| {
