@@ -233,17 +233,41 @@ fn names_without_an_answer_do_not_fail_the_checks_of_other_names() {
     until("the healthy service is still checked", || runs() > before + 20);
 }
 
-/// This test needs a network namespace, and reads `/proc`.
+/// These tests read `/proc`.
 #[cfg(target_os = "linux")]
 mod linux {
     use std::fs;
+    use std::net::TcpListener;
+    use std::process::Command;
 
     use serde_json::json;
 
-    use super::expect_status;
-    use crate::discovery::fixtures::put;
+    use super::{check, expect_status};
+    use crate::discovery::fixtures::{AgentFixture, put};
+    use crate::harness::cli::CHISME;
     use crate::harness::http::Api;
-    use crate::harness::{Net, Spec, secs, whenever_until};
+    use crate::harness::{Net, Program, Spec, chisme, needs, secs, until, whenever_until};
+
+    #[test]
+    fn hanging_checks_leave_descriptors_for_clients_and_the_state_file() {
+        let Some(prlimit) = needs::tool("prlimit") else { return };
+        let place = AgentFixture::new();
+        let mut command = Command::new(prlimit);
+        command.args(["--nofile=256:256", CHISME, "agent", "--sname=n1", "--connect=none"]);
+        command.args(["--bind", &place.loopback.at(1), "--cookie", &"c0".repeat(32)]);
+        let agent = Program::start(command.arg("--runtime-dir").arg(place.path()));
+        until("it answers", || chisme(place.path(), &["status"]).succeeded());
+        let api = Api::of(place.path());
+        let server = TcpListener::bind((place.loopback.ip(1), 0)).expect("a free port");
+        let url = format!("http://{}/", server.local_addr().expect("bound"));
+        let offer = json!({ "port": 80, "checks": vec![check(&url); 300] }).to_string();
+        assert_eq!(api.send("PUT", "/v1/services/web", "", &offer).status, 200);
+        let descriptors = format!("/proc/{}/fd", agent.pid().as_raw_pid());
+        whenever_until("half of the descriptors are free", secs(2), || {
+            fs::read_dir(&descriptors).expect("it runs").count() < 128
+        });
+        assert_eq!(api.send("PUT", "/v1/tags", "", r#"{"zone": "a"}"#).status, 200);
+    }
 
     #[test]
     fn dns_outage_takes_few_threads_and_spares_checks_of_localhost() {

@@ -187,6 +187,24 @@ fn change_that_cannot_be_saved_takes_effect_fails_and_is_saved_later() {
 }
 
 #[test]
+fn restart_on_a_full_disk_trusts_no_saved_result() {
+    let place = AgentFixture::new();
+    let mut agent = place.start(&[]);
+    let api = Api::of(place.path());
+    put(&agent, "/v1/agent/service/register", &with_ttl("web", "passing"));
+    put(&agent, "/v1/agent/service/register", &with_ttl("old", "critical"));
+    fs::create_dir(place.path().join(UNFINISHED_FILE)).expect("made");
+    for path in ["check/fail/service:web", "service/deregister/old", "service/deregister/old"] {
+        assert_eq!(api.send("PUT", &format!("/v1/agent/{path}"), "", "").status, 507, "{path}");
+    }
+    agent.leave();
+
+    let agent = place.start(&[]);
+    assert_eq!(place.services(), ["old failing", "web failing"]);
+    agent.expect_log(&["its latest changes are lost"]);
+}
+
+#[test]
 fn slow_disk_delays_only_the_request_that_waits_for_it() {
     let place = AgentFixture::new();
     let agent = place.start(&[]);

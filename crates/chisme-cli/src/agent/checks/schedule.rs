@@ -46,7 +46,9 @@ pub(crate) async fn repeat(
     let mut unchecked_since = None;
     loop {
         begin.tick().await;
+        let permit = dialer.permit().await;
         let outcome = within(timeout, probe::run(&plan, &dialer, port.as_mut())).await;
+        drop(permit);
         let outcome = outcome.unwrap_or_else(|| {
             Err(format!("no response within {}", format_duration(timeout)).into())
         });

@@ -10,9 +10,10 @@ use chisme::seed::{Resolver, SeedError};
 use parking_lot::Mutex;
 use rustix::io::Errno;
 use tokio::net::TcpStream;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::agent::desired::change::MAX_CHECKS;
+use crate::listener::descriptors;
 
 /// The maximum number of DNS lookups that run at once. During an outage, each holds several sockets
 /// for seconds.
@@ -20,10 +21,11 @@ const MAX_LOOKUPS: usize = 32;
 
 pub(super) type Failure = Box<dyn Error + Send + Sync>;
 
-/// Opens the connections of all health checks. Clones share the limit of lookups.
+/// Opens the connections of all health checks. Clones share its limits.
 #[derive(Clone, Debug)]
 pub(crate) struct Dialer {
     resolver: Resolver,
+    running_checks: Arc<Semaphore>,
     lookups: Arc<Semaphore>,
     /// The addresses of each name whose last lookup has succeeded, for at most [`MAX_CHECKS`] names.
     /// They are used only while all lookups are taken, so that names which get no answer do not
@@ -35,9 +37,16 @@ impl Dialer {
     pub(crate) fn new(resolver: Resolver) -> Self {
         Self {
             resolver,
+            running_checks: Arc::new(Semaphore::new(descriptors::affordable(MAX_CHECKS))),
             lookups: Arc::new(Semaphore::new(MAX_LOOKUPS)),
             last_addresses: Arc::default(),
         }
+    }
+
+    /// Waits until a check may run. With a low limit of open files, checks that hang must leave
+    /// descriptors for the clients and the state file.
+    pub(super) async fn permit(&self) -> SemaphorePermit<'_> {
+        self.running_checks.acquire().await.expect("the semaphore is never closed")
     }
 
     /// Connects to `HOST:PORT`, trying each address of the host in turn.

@@ -88,6 +88,7 @@ pub(crate) struct NewCheck {
 /// What becomes of the checks of a service that its new registration does not name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OtherChecks {
+    /// As in Consul, that includes the checks of the configuration file.
     Keep,
     /// Maintenance mode stays.
     Remove,
@@ -158,6 +159,10 @@ impl Scope {
 }
 
 impl Refusal {
+    pub(crate) const fn is_not_found(&self) -> bool {
+        matches!(self, Self::UnknownCheck(_) | Self::Record(RecordError::NotRegistered(_)))
+    }
+
     pub(super) fn not_registered(id: &str) -> Self {
         Self::Record(RecordError::NotRegistered(id.to_owned()))
     }

@@ -211,6 +211,13 @@ impl Check {
         self.note = note;
     }
 
+    /// Makes a check that does not fail wait for a new result.
+    pub(super) fn forget_result(&mut self) {
+        if !self.result.health.is_failing() {
+            self.result = CheckResult::new(Health::Critical, "no result since the agent restarted");
+        }
+    }
+
     /// Returns the latest note or reason, for the Consul API.
     pub(crate) fn output(&self) -> &str {
         if self.note.is_empty() { &self.result.output } else { &self.note }

@@ -125,7 +125,11 @@ impl DesiredState {
         let active = self.entry(&definition.id).active();
         let has_moved = active.is_none_or(|old| place(&old.definition) != place(&definition));
         let new_probes = if has_moved { NewProbes::Starting } else { NewProbes::Presumed };
-        self.register(definition, Vec::new(), step);
+        let plans = match (active, others) {
+            (Some(old), OtherChecks::Keep) => old.plans(),
+            _ => Vec::new(),
+        };
+        self.register(definition, plans, step);
         for check in checks {
             self.put_check(&scope, check, new_probes, step);
         }

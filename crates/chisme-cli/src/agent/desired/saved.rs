@@ -100,6 +100,14 @@ impl DesiredState {
         Loaded { state, lost }
     }
 
+    /// Makes each check wait for a new result, because it may have failed since the file was saved.
+    pub(crate) fn forget_results(&mut self) {
+        self.node_checks.values_mut().for_each(Check::forget_result);
+        for service in self.services.values_mut() {
+            Arc::make_mut(service).all_checks_mut().for_each(Check::forget_result);
+        }
+    }
+
     /// Describes the checks of the kind [`CheckKind::Lost`], and how to remove them.
     pub(crate) fn lost_checks(&self) -> Vec<String> {
         let mut problems = Vec::new();

@@ -247,6 +247,16 @@ impl Registration {
         }
     }
 
+    pub(super) fn plans(&self) -> Vec<CheckPlan> {
+        let mut plans = Vec::new();
+        for check in &self.checks {
+            if let CheckKind::Probe(plan) = check.kind() {
+                plans.push(plan.clone());
+            }
+        }
+        plans
+    }
+
     pub(super) fn wanted_status(&self) -> ServiceStatus {
         self.status_until_restart.unwrap_or(self.status)
     }

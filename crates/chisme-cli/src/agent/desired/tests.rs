@@ -199,6 +199,18 @@ fn service_fails_if_another_one_takes_the_id_of_its_check() {
 }
 
 #[test]
+fn consul_registration_keeps_the_checks_of_the_file() {
+    let mut host = Host::new();
+    let web = offer(json!({ "port": 80, "check": { "target": "port" } }));
+    host.apply(Change::Configure {
+        tags: BTreeMap::new(),
+        services: [("web".to_owned(), web)].into(),
+    });
+    host.apply(with_check("web", 80, ttl_check("beat", Health::Passing)));
+    assert_eq!(host.services(), ["web starting"]);
+}
+
+#[test]
 fn changed_consul_check_keeps_its_service_running_unless_that_has_moved() {
     let mut host = Host::new();
     for (port, target, status) in

@@ -70,8 +70,16 @@ impl Registry {
     ///
     /// If the future is dropped, the change is either applied completely or not at all.
     pub(crate) async fn apply(&self, change: Change) -> Result<(), RegistryError> {
-        let revision = self.submit(change).await?;
-        Ok(self.store.saved(revision).await?)
+        let is_removal = matches!(change, Change::Deregister { .. } | Change::RemoveCheck(_));
+        match self.submit(change).await {
+            Ok(revision) => Ok(self.store.saved(revision).await?),
+            // A client that repeats a removal takes "not found" for its confirmation.
+            Err(RegistryError::Refused(refusal)) if is_removal && refusal.is_not_found() => {
+                self.store.saved(self.state().revision()).await?;
+                Err(refusal.into())
+            }
+            Err(error) => Err(error),
+        }
     }
 
     /// Like [`apply`](Self::apply), but does not wait for the disk.

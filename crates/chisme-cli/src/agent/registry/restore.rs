@@ -10,6 +10,7 @@ use std::path::Path;
 use anyhow::bail;
 use chisme_terminal::{UsageError, system};
 
+use super::store::outdated_marker;
 use crate::agent::desired::change::Change;
 use crate::agent::desired::saved::Loaded;
 use crate::agent::desired::state::DesiredState;
@@ -60,6 +61,13 @@ pub(crate) fn restore(path: &Path, configuration: Change) -> anyhow::Result<Rest
     let mut notices = Vec::new();
     if !lost.is_empty() {
         notices.push(format!("{} is damaged: cannot restore {}", path.display(), lost.join(", ")));
+    }
+    if outdated_marker(path).exists() {
+        notices.push(format!(
+            "the last agent could not write {}: its latest changes are lost, and all checks must pass again",
+            path.display()
+        ));
+        state.forget_results();
     }
     match state.apply(configuration, RunTime::default()) {
         Ok(applied) => state = applied.state,

@@ -2,7 +2,9 @@
 //! wait for their confirmation.
 //!
 //! Each write replaces the whole file with the latest state. A change that a client waits for is
-//! written at once. Other changes, such as check results, are collected while they keep coming.
+//! written at once. Other changes, such as probe results, are collected while they keep coming.
+//!
+//! While writes fail, an empty file beside the state file marks it as outdated. That needs no space.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
@@ -13,7 +15,7 @@ use std::time::Duration;
 
 use chisme_terminal::system;
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::agent::desired::state::DesiredState;
 use crate::agent::desired::step::Revision;
@@ -23,6 +25,11 @@ use crate::agent::timeout::within;
 /// A single check result is thus saved at once, and a thousand cause only a few writes.
 const MIN_PAUSE: Duration = Duration::from_millis(100);
 const MAX_PAUSE: Duration = Duration::from_secs(2);
+
+/// Group commit, as with PostgreSQL's `commit_delay`: if several clients have waited for a write,
+/// the next write waits this long for each of them, so that more clients share it.
+const COMMIT_DELAY_PER_CLIENT: Duration = Duration::from_millis(10);
+const MAX_COMMIT_DELAY: Duration = Duration::from_millis(500);
 
 /// How long a client waits for the disk. `chisme run` can still renew its lease afterwards.
 const SAVE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -147,8 +154,10 @@ async fn keep_saved(mut wanted: watch::Receiver<Wanted>, progress: watch::Sender
     let mut last_path = wanted.borrow().path.clone();
     loop {
         let written = wanted.borrow_and_update().clone();
+        let clients = written.flushes - progress.borrow().flushes;
         let result = update_file(&written.path, written.state.to_file());
         let has_failed = result.is_err();
+        update_marker(&written.path, &result);
         if !has_failed && written.path != last_path {
             // An agent that later starts in the old directory must not find an outdated file.
             _ = fs::remove_file(&last_path);
@@ -157,6 +166,10 @@ async fn keep_saved(mut wanted: watch::Receiver<Wanted>, progress: watch::Sender
         progress.send_modify(|progress| progress.add(&written, result));
         if written.is_closed {
             return;
+        }
+        if clients > 1 {
+            let clients = u32::try_from(clients).unwrap_or(u32::MAX);
+            sleep(COMMIT_DELAY_PER_CLIENT.saturating_mul(clients).min(MAX_COMMIT_DELAY)).await;
         }
 
         // Sleeps for the pause, unless a client asks for a write.
@@ -197,6 +210,20 @@ fn update_file(path: &Path, content: Option<Vec<u8>>) -> io::Result<()> {
         _ = fs::remove_file(&unfinished);
     }
     written
+}
+
+/// Returns the path of the file that marks a state file as outdated.
+pub(super) fn outdated_marker(path: &Path) -> PathBuf {
+    path.with_extension("outdated")
+}
+
+fn update_marker(path: &Path, written: &io::Result<()>) {
+    let marker = outdated_marker(path);
+    // The marker may be there or gone already, and a read-only disk allows neither.
+    match written {
+        Ok(()) => _ = fs::remove_file(marker),
+        Err(_) => _ = File::create_new(marker),
+    }
 }
 
 /// Writes a file that only this user can read, because checks may contain passwords.

@@ -15,7 +15,7 @@ use proptest::{option, prop_oneof, proptest};
 use tempfile::TempDir;
 
 use super::restore::restore;
-use super::store::{SaveError, Store};
+use super::store::{SaveError, Store, outdated_marker};
 use crate::agent::desired::change::{Change, NewCheck, OtherChecks, Scope, StatusLifetime};
 use crate::agent::desired::check::{CheckDefinition, CheckKind, CheckResult, Health};
 use crate::agent::desired::record::Detail;
@@ -142,11 +142,8 @@ impl Model {
             Request::Deregister(id) => self.deregister(id)?,
             Request::RegisterWithTtl(id, version) => {
                 let status = ServiceStatus::Running;
-                self.register(
-                    id,
-                    Definition { version, status, has_probe: false },
-                    Source::Request,
-                );
+                let has_probe = self.services.get(id).is_some_and(|old| old.probe.is_some());
+                self.register(id, Definition { version, status, has_probe }, Source::Request);
                 self.request(&Request::AddTtlCheck(id));
             }
             Request::AddTtlCheck(id)
@@ -238,6 +235,16 @@ impl Model {
         }
     }
 
+    /// The state file was outdated, so no check counts as passing.
+    fn forget_results(&mut self) {
+        let probes = self.services.values_mut().filter_map(|service| service.probe.as_mut());
+        for health in probes.chain(self.ttls.values_mut().map(|(health, _)| health)) {
+            if matches!(health, Health::Passing | Health::Warning) {
+                *health = Health::Critical;
+            }
+        }
+    }
+
     fn restart(&mut self, file: &File) {
         self.is_leaving = false;
         self.reload(file);
@@ -266,16 +273,18 @@ struct Agent {
 
 impl Agent {
     /// Starts in a directory of its own, because the store of a killed agent may still write.
-    fn start(saved: Option<Vec<u8>>, file: &File, disk: Disk) -> Self {
+    fn start(previous: Option<&Self>, file: &File, disk: Disk) -> Self {
         // Thousands of writes are much faster in memory.
         let dir = TempDir::new_in("/dev/shm").or_else(|_| TempDir::new()).expect("a directory");
         let path = dir.path().join("state.saved");
-        if let Some(saved) = saved {
-            fs::write(&path, saved).expect("written");
+        if let Some(previous) = previous {
+            // Either file may be missing.
+            _ = fs::copy(previous.path(), &path);
+            _ = fs::copy(outdated_marker(&previous.path()), outdated_marker(&path));
         }
         disk.simulate(&dir);
         let restored = restore(&path, change(&Request::Reload(file.clone()))).expect("readable");
-        assert_eq!(restored.notices, [""; 0]);
+        assert!(restored.notices.iter().all(|notice| notice.contains("could not write")));
         let mut state = restored.state;
         state.start();
         let store = Store::start(path, Arc::new(state.clone())).expect("a thread");
@@ -373,9 +382,12 @@ impl Run {
             }
             Action::Restart(file) => {
                 self.file = file.unwrap_or_else(|| self.file.clone());
+                if !self.agent.is_saved(self.agent.state.revision()).await {
+                    self.saved.forget_results();
+                }
                 self.model = self.saved.clone();
                 self.model.restart(&self.file);
-                self.agent = Agent::start(fs::read(self.agent.path()).ok(), &self.file, self.disk);
+                self.agent = Agent::start(Some(&self.agent), &self.file, self.disk);
             }
             Action::FillDisk => self.disk = Disk::Full,
             Action::RepairDisk => self.disk = Disk::Working,
