@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 
 use serde_json::{Value, json};
@@ -211,29 +211,7 @@ fn checks_resolve_names_at_the_dns_server_of_the_agent() {
     expect_status(&api, "web", "running", "");
 }
 
-#[test]
-fn names_without_an_answer_do_not_fail_the_checks_of_other_names() {
-    let place = AgentFixture::new();
-    let Some(dns) = Dns::on_loopback(&place.loopback) else { return };
-    // This second server never answers, so a name that the first one lacks takes the whole timeout.
-    let socket = UdpSocket::bind((place.loopback.ip(1), 0)).expect("a free port");
-    let silent = socket.local_addr().expect("bound").to_string();
-    let server = WebServer::start(&place.loopback);
-    dns.publish(&[("web.chisme.test", &[server.addr.ip()])]);
-    let agent = place.start(&["--dns-server", &dns.addr(), "--dns-server", &silent]);
-    let url = format!("http://web.chisme.test:{}/", server.addr.port());
-    put(&agent, "/v1/services/web", &json!({ "port": 80, "check": check(&url) }));
-    expect_status(&Api::of(place.path()), "web", "running", "");
-
-    let dead: Vec<_> = (0..300).map(|n| check(&format!("http://n{n}.chisme.test/"))).collect();
-    put(&agent, "/v1/services/dead", &json!({ "port": 81, "checks": dead }));
-    // If each run waited for its turn behind the dead names, these would take over ten minutes.
-    let runs = || server.requests.lock().expect("not poisoned").len();
-    let before = runs();
-    until("the healthy service is still checked", || runs() > before + 20);
-}
-
-/// These tests read `/proc`.
+/// These tests read `/proc`, or need network namespaces.
 #[cfg(target_os = "linux")]
 mod linux {
     use std::fs;
@@ -246,7 +224,7 @@ mod linux {
     use crate::discovery::fixtures::{AgentFixture, put};
     use crate::harness::cli::CHISME;
     use crate::harness::http::Api;
-    use crate::harness::{Net, Program, Spec, chisme, needs, secs, until, whenever_until};
+    use crate::harness::{Dns, Net, Program, Spec, chisme, needs, secs, until, whenever_until};
 
     #[test]
     fn hanging_checks_leave_descriptors_for_clients_and_the_state_file() {
@@ -267,6 +245,37 @@ mod linux {
             fs::read_dir(&descriptors).expect("it runs").count() < 128
         });
         assert_eq!(api.send("PUT", "/v1/tags", "", r#"{"zone": "a"}"#).status, 200);
+    }
+
+    /// Prints a line for each connection.
+    const COUNTING_SERVER: &str = "
+import socket
+server = socket.create_server(('', 9000))
+while True: print(server.accept()[0].close(), flush=True)
+";
+
+    /// On loopback, the random source ports of so many DNS queries would take those of other tests.
+    #[test]
+    fn names_without_an_answer_do_not_delay_the_checks_of_other_names() {
+        let Some(net) = Net::build(2) else { return };
+        let dns = Dns::start(&net);
+        dns.publish(&[("web.chisme.test", &[net.host(1).ip()])]);
+        // This second server never answers, so a name that the first one lacks takes 5 s.
+        net.partition(&[1], &[2]);
+        let silent = format!("{}:53", net.host(2).ip());
+        let spec = Spec::named("n1").on(net.host(1)).no_seeds();
+        let agent =
+            spec.args(&["--dns-server", &dns.addr(), "--dns-server", &silent]).start_ready();
+        let server = Program::start(net.host(1).command("python3").args(["-c", COUNTING_SERVER]));
+        let healthy = check("tcp://web.chisme.test:9000");
+        put(&agent, "/v1/services/web", &json!({ "port": 80, "check": healthy }));
+        expect_status(&Api::of(agent.dir()), "web", "running", "");
+
+        let dead: Vec<_> = (0..300).map(|n| check(&format!("http://n{n}.chisme.test/"))).collect();
+        put(&agent, "/v1/services/dead", &json!({ "port": 81, "checks": dead }));
+        // If each run waited for its turn behind the dead names, these would take over ten minutes.
+        let before = server.lines().len();
+        until("the healthy service is still checked", || server.lines().len() > before + 20);
     }
 
     #[test]

@@ -1,7 +1,8 @@
 //! Turns the bytes of a fuzzer into requests to the HTTP API.
 //!
 //! The paths come from the router, and their methods, parameters and bodies from `openapi.json`. So a new route is fuzzed
-//! without a change here. `consul.json` describes the routes of the Consul API that `openapi.json` leaves out.
+//! without a change here. `consul.json` describes the routes of the Consul API that `openapi.json`
+//! leaves out.
 //!
 //! After each input, the agent's tags, services and checks must survive a restart.
 
@@ -93,7 +94,8 @@ impl Api {
         self.agent.restart_state();
     }
 
-    /// Input that starts with a capital letter is sent as it is, and other input chooses an operation and its values.
+    /// Input that starts with a capital letter is sent as it is, and other input chooses an
+    /// operation and its values.
     fn send(&mut self, input: &[u8]) {
         if input.first().is_some_and(u8::is_ascii_uppercase) {
             if !FORBIDDEN.iter().any(|word| contains(input, word)) {

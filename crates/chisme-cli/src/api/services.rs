@@ -45,7 +45,8 @@ pub(crate) struct Offer {
     /// Free-form key-value metadata.
     #[serde(default)]
     pub(crate) metadata: BTreeMap<String, String>,
-    /// The lease, such as 10s: the agent deregisters the service unless the request is repeated within this time.
+    /// The lease, such as 10s: the agent deregisters the service unless the request is repeated
+    /// within this time.
     #[serde(
         default,
         with = "crate::api::duration::optional",

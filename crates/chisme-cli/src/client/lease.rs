@@ -104,8 +104,8 @@ impl<'a> Registration<'a> {
         self.agent.borrow().as_ref().map(|(agent, _)| agent.clone())
     }
 
-    /// Tells all members that the service takes no new requests. Returns false if the agent refuses, as it does
-    /// if another program keeps the service registered.
+    /// Tells all members that the service takes no new requests. Returns false if the agent
+    /// refuses, as it does if another program keeps the service registered.
     pub(super) async fn drain(&self) -> bool {
         let Some(agent) = self.agent() else { return false };
         let change = StatusChange { status: ServiceStatus::Draining, until_restart: false };

@@ -17,7 +17,8 @@ pub(crate) fn raise_limit() {
     _ = setrlimit(Resource::Nofile, Rlimit { current, maximum });
 }
 
-/// Returns how many of `connections` a listener or the health checks may open with the present limit.
+/// Returns how many of `connections` a listener or the health checks may open with the present
+/// limit.
 pub(crate) fn affordable(connections: usize) -> usize {
     let affordable = connections as u64 * available() / TARGET_LIMIT;
     usize::try_from(affordable).unwrap_or(connections).max(1)

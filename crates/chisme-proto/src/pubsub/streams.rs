@@ -285,7 +285,8 @@ impl PubSub {
         sessions.any(|(other, stream)| other.session > origin.session && stream.has_begun())
     }
 
-    /// Ends the earlier sessions of a sender, so that `Missed` comes before the messages of this one.
+    /// Ends the earlier sessions of a sender, so that `Missed` comes before the messages of this
+    /// one.
     fn end_earlier_sessions(&mut self, origin: Origin, cx: &mut Context<'_>) {
         let oldest = Origin { session: Session::NONE, ..origin };
         while let Some((&earlier, _)) = self.streams.gaps.range(oldest..origin).next() {

@@ -28,7 +28,8 @@ const LARGE: [&str; 9] = [
 /// Points of a grid with more nodes take as long.
 const MOST_NODES: i64 = 400;
 
-/// Scenarios with more nodes take most of the time of all. They run with `CHISME_SIM_ALL=1`, as in CI.
+/// Scenarios with more nodes take most of the time of all. They run with `CHISME_SIM_ALL=1`, as in
+/// CI.
 const MANY: usize = 40;
 
 /// Trace hashes of a release build. Only a change of the protocol or of a scenario's random choices may

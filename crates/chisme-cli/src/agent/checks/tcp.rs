@@ -27,9 +27,9 @@ pub(crate) struct Dialer {
     resolver: Resolver,
     running_checks: Arc<Semaphore>,
     lookups: Arc<Semaphore>,
-    /// The addresses of each name whose last lookup has succeeded, for at most [`MAX_CHECKS`] names.
-    /// They are used only while all lookups are taken, so that names which get no answer do not
-    /// make the checks of other names fail.
+    /// The addresses of each name whose last lookup has succeeded, for at most [`MAX_CHECKS`]
+    /// names. They are used only while all lookups are taken, so that names which get no answer do
+    /// not make the checks of other names fail.
     last_addresses: Arc<Mutex<BTreeMap<String, Vec<IpAddr>>>>,
 }
 

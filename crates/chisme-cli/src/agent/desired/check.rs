@@ -199,7 +199,8 @@ impl Check {
         self.result = result;
     }
 
-    /// Takes the heartbeat of a TTL check. The note that came with a change of health is its reason.
+    /// Takes the heartbeat of a TTL check. The note that came with a change of health is its
+    /// reason.
     pub(super) fn heartbeat(&mut self, health: Health, note: String, step: Step) {
         let has_reason = !self.result.output.is_empty() && !self.has_expired();
         let reason = match health {

@@ -206,7 +206,8 @@ impl LocalService {
         self.checks.values().filter_map(Check::deregistration_deadline).min()
     }
 
-    /// Ends the leases and TTLs that have expired, and the service if it has been critical too long.
+    /// Ends the leases and TTLs that have expired, and the service if it has been critical too
+    /// long.
     pub(super) fn expire(&mut self, id: &str, step: Step) {
         if self.deregistration_deadline().is_some_and(|deadline| deadline <= step.now) {
             tracing::warn!("the service {id} has been critical for too long: deregistering it");

@@ -1,4 +1,5 @@
-//! What the property test in `registry` leaves out: overlapping versions, limits, and damaged files.
+//! What the property test in `registry` leaves out: overlapping versions, limits, and damaged
+//! files.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

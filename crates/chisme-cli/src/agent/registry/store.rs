@@ -4,7 +4,8 @@
 //! Each write replaces the whole file with the latest state. A change that a client waits for is
 //! written at once. Other changes, such as probe results, are collected while they keep coming.
 //!
-//! While writes fail, an empty file beside the state file marks it as outdated. That needs no space.
+//! While writes fail, an empty file beside the state file marks it as outdated. That needs no
+//! space.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};

@@ -136,11 +136,12 @@ impl Task {
 
     fn commit(&mut self, state: DesiredState) {
         let state = Arc::new(state);
-        let previous = self.state.send_replace(Arc::clone(&state));
-        if state.revision() != previous.revision() {
+        if state.revision() != self.current().revision() {
             self.probes.run(state.probes());
-            self.store.save(state);
+            self.store.save(Arc::clone(&state));
         }
+        // This comes last, because a reader may wait until the store has saved this revision.
+        self.state.send_replace(state);
     }
 }
 

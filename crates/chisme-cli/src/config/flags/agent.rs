@@ -112,7 +112,8 @@ pub(crate) struct AgentArgs {
     /// also starts a new cluster if no node is running at any seed.
     #[arg(long, value_name = "BOOL", action = ArgAction::Set, default_value_t = false, help_heading = "Network")]
     pub(crate) require_seeds: bool,
-    /// DNS server for resolving seeds and health checks, instead of the system resolver (repeatable).
+    /// DNS server for resolving seeds and health checks, instead of the system resolver
+    /// (repeatable).
     #[arg(
         long,
         value_name = "ADDR:PORT",

@@ -39,8 +39,8 @@ impl DirWatch {
         Ok(())
     }
 
-    /// Waits for an event, and discards those that have arrived. Ignores entries for which `is_relevant` returns false,
-    /// unless they are deleted. Cancel safe.
+    /// Waits for an event, and discards those that have arrived. Ignores entries for which
+    /// `is_relevant` returns false, unless they are deleted. Cancel safe.
     pub(crate) async fn changed(&self, is_relevant: fn(&str) -> bool) {
         while let Ok(mut ready) = self.0.readable().await {
             let mut buffer = [MaybeUninit::uninit(); 4_096];
