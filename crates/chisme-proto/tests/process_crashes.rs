@@ -324,10 +324,12 @@ fn rejected_tcp_causes_no_suspicion() {
     for (from, to) in (0..12).flat_map(|from| (0..12).map(move |to| (from, to))) {
         world.reject(from, to, Firewall::RejectsTcpOnly);
     }
+    let opened = world.counter("lifelines_opened");
     world.cut(|_| true);
     world.run_for(Duration::from_secs(60));
     world.assert_no_suspicion();
-    assert!(world.counter("lifelines_opened") < 36 * 8, "the pauses get longer");
+    // After 1, 3 and 7 s, and then every 8 s.
+    assert_eq!(world.counter("lifelines_opened") - opened, 36 * 9, "the pauses get longer");
     world.kill(1);
     assert!(world.until_down(1) < 10_000, "the hosts still refuse Pings");
 }
