@@ -46,6 +46,11 @@ impl PubSub {
     /// The status of a member has changed.
     pub(crate) fn on_change(&mut self, change: &StatusChange, cx: &mut Context<'_>) {
         self.missed.on_change(change, cx);
+        if change.is_new_process
+            && let Some(entry) = cx.members.exactly(&change.id)
+        {
+            self.mark_previous_end(entry.origin(), cx);
+        }
         if change.was_up && !change.status.is_up() && !change.is_new_process {
             self.sender_departed(change.id, cx);
         }

@@ -61,9 +61,10 @@ struct Stream {
 /// Whether the readers can tell that a stream has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum End {
-    /// Further messages may follow. The readers got the last one at this time, if they got any.
+    /// Further messages may follow. The readers got the last one at this time, unless they got none,
+    /// or `Missed` has marked the end since.
     Open(Option<Instant>),
-    /// The sender has left with its last number, or the readers have gone on to a later session.
+    /// The sender has left with its last number.
     Closed,
 }
 
@@ -259,19 +260,26 @@ impl PubSub {
         while let Some(stream) = self.streams.all.get_mut(&origin) {
             let id = ContentId::message(origin, stream.next);
             if self.log.get(&id).is_none() {
-                return;
+                break;
             }
             stream.next += 1;
             let name = stream.name.clone();
-            if let End::Open(delivered) = &mut stream.end {
-                *delivered = Some(cx.now);
-            }
             if self.is_overtaken(origin, cx) {
                 self.missed.report(Doubt::Gap, cx);
                 continue;
             }
             self.end_earlier_sessions(origin, cx);
             self.deliver(&name, &id, cx);
+            if let Some(Stream { end: End::Open(delivered), .. }) =
+                self.streams.all.get_mut(&origin)
+            {
+                *delivered = Some(cx.now);
+            }
+        }
+        if let Some(current) = cx.members.find(origin.hash).map(Entry::origin)
+            && current.session > origin.session
+        {
+            self.mark_previous_end(current, cx);
         }
     }
 
@@ -292,13 +300,18 @@ impl PubSub {
         while let Some((&earlier, _)) = self.streams.gaps.range(oldest..origin).next() {
             self.give_up(earlier, cx);
         }
+        self.mark_previous_end(origin, cx);
+    }
+
+    /// Reports `Missed` if nothing marks the end of the sender's session before `origin`. The `Missed`
+    /// of a crash does not if repaired messages have followed it. Without this rule, 17 of 1,200
+    /// seeds fail the test `missed_comes_before_each_gap_under_random_faults`.
+    pub(super) fn mark_previous_end(&mut self, origin: Origin, cx: &mut Context<'_>) {
+        let oldest = Origin { session: Session::NONE, ..origin };
         let mut earlier = self.streams.all.range_mut(oldest..origin);
         let Some((_, previous)) = earlier.rfind(|(_, stream)| stream.has_begun()) else { return };
-        let end = std::mem::replace(&mut previous.end, End::Closed);
-        // The `Missed` of a crash does not mark the end of a stream if repaired messages have
-        // followed it. Without this rule, 17 of 1,200 seeds fail the test
-        // `missed_comes_before_each_gap_under_random_faults`.
-        if let End::Open(Some(delivered)) = end
+        if let End::Open(delivered) = &mut previous.end
+            && let Some(delivered) = delivered.take()
             && !self.missed.has_come_after(delivered)
         {
             self.missed.report(Doubt::MemberDown, cx);

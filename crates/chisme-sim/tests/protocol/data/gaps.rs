@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use chisme_proto::{Event, Instant, Received, RequestId, Session};
-use chisme_sim::{Simulation, few_seeds, millis};
+use chisme_sim::{Simulation, few_seeds, millis, secs};
 use rand::rngs::ChaCha8Rng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
@@ -39,6 +39,19 @@ struct Run {
 }
 
 impl Run {
+    /// Returns a cluster that has gone through random faults.
+    fn with_faults(seed: u64) -> Self {
+        let mut run = Self {
+            cluster: settled(LABELS.len(), seed),
+            rng: ChaCha8Rng::seed_from_u64(seed),
+            sent: Vec::new(),
+            readers: Vec::new(),
+            leaving: Vec::new(),
+        };
+        (0..600).for_each(|_| run.step());
+        run
+    }
+
     fn step(&mut self) {
         let label = *LABELS.choose(&mut self.rng).expect("there are nodes");
         let is_active = self.cluster.is_running(label) && !self.leaving.contains(&label);
@@ -121,17 +134,33 @@ fn silent_gaps(reader: &Reader, sent: &[Sent]) -> Vec<String> {
 #[test]
 fn missed_comes_before_each_gap_under_random_faults() {
     for seed in few_seeds(10, 250) {
-        let mut run = Run {
-            cluster: settled(LABELS.len(), seed),
-            rng: ChaCha8Rng::seed_from_u64(seed),
-            sent: Vec::new(),
-            readers: Vec::new(),
-            leaving: Vec::new(),
-        };
-        (0..600).for_each(|_| run.step());
+        let mut run = Run::with_faults(seed);
         LABELS.into_iter().for_each(|label| run.close(label));
         for reader in &run.readers {
             assert_eq!(silent_gaps(reader, &run.sent), [""; 0], "seed {seed}");
         }
+    }
+}
+
+/// A `Missed` belongs to its fault. It must not wait for the next message of a restarted sender.
+#[test]
+fn no_missed_comes_long_after_the_faults() {
+    for seed in few_seeds(10, 250) {
+        let mut cluster = Run::with_faults(seed).cluster;
+        cluster.heal();
+        cluster.loss(0.0);
+        cluster.run_for(secs(2));
+        for label in LABELS {
+            if !cluster.is_running(label) {
+                cluster.start(label);
+            }
+        }
+        cluster.run_for(secs(90));
+        let before = cluster.missed();
+        for label in LABELS {
+            cluster.publish(label, "cache", "much later");
+        }
+        cluster.run_for(secs(5));
+        assert_eq!(cluster.missed(), before, "seed {seed}");
     }
 }
