@@ -1,4 +1,4 @@
-# Shared by .ci/run and .ci/nightly: installs the tools that are missing. Source it in the root of the repository.
+# Shared by the scripts in .ci: installs the tools that are missing. Source it in the root of the repository.
 
 as_root=()
 [ "$(id -u)" -eq 0 ] || as_root=(sudo)
@@ -46,11 +46,36 @@ install_missing() {
         apt-get -qq install --yes --no-install-recommends "${missing[@]}" >/dev/null
 }
 
+# For `build.sh wheel`.
+install_wheel_module() {
+    python3 -m wheel version >/dev/null 2>&1 || PIP_BREAK_SYSTEM_PACKAGES=1 python3 -m pip install --quiet wheel
+}
+
 install_cargo_deny() {
-    if cargo deny --version 2>/dev/null; then return; fi
+    cargo deny --version 2>/dev/null || install_requirements
+}
+
+# Installs the programs of requirements.txt.
+install_requirements() {
     install_missing python3 python3-pip
     python3 -m pip install --quiet --root-user-action ignore --no-deps --require-hashes --upgrade --target target/tools -r .ci/requirements.txt
     PATH=$PWD/target/tools/bin:$PATH
+}
+
+# The authors of actionlint publish no wheel. GitHub's runners have Go, but not micromamba.
+install_actionlint() {
+    local version=1.7.12 folder
+    folder=$PWD/target/actionlint-$version
+    PATH=$folder/bin:$PATH
+    if actionlint -version 2>/dev/null | grep -xE "v?$version" >/dev/null; then return; fi
+    if has micromamba; then
+        micromamba create --yes --quiet --no-deps --prefix "$folder" --channel conda-forge "actionlint=$version" >/dev/null
+    elif has go; then
+        GOBIN=$folder/bin GOTOOLCHAIN=auto go install "github.com/rhysd/actionlint/cmd/actionlint@v$version"
+    else
+        echo "cannot install actionlint $version: install it by hand, or install micromamba or Go" >&2
+        return 1
+    fi
 }
 
 # The compiler for other systems and for WebAssembly: conda-forge has their standard libraries for this version.

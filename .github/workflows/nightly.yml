@@ -11,7 +11,9 @@ jobs:
     outputs:
       jobs: ${{ steps.list.outputs.jobs }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
       - id: list
         shell: bash
         run: .ci/nightly --list | cut -d' ' -f1 | jq -Rnr '"jobs=\([inputs])"' >>"$GITHUB_OUTPUT"
@@ -28,11 +30,14 @@ jobs:
       RUSTUP_TOOLCHAIN: "1.95.0"
       CARGO_INCREMENTAL: "0"
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
+          persist-credentials: false
           # The job `upgrade` builds an earlier commit.
           fetch-depth: 0
-      - run: .ci/nightly ${{ matrix.job }}
+      - run: .ci/nightly "$JOB"
+        env:
+          JOB: ${{ matrix.job }}
       - name: Show the figures that moved
         if: ${{ !cancelled() }}
         run: |
@@ -45,7 +50,7 @@ jobs:
           sudo find tests/fuzz /tmp -maxdepth 1 \( -name artifacts -o -name 'chisme-chaos-*' \) \
             -exec tar -czf "$RUNNER_TEMP/failures/evidence.tar.gz" {} +
       - if: ${{ failure() }}
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
           name: ${{ matrix.job }}
           path: ${{ runner.temp }}/failures

@@ -1,4 +1,7 @@
 # Publishes a release for a tag such as v0.1.0. RELEASING.md lists the steps and the repository settings.
+#
+# Jobs that compile run the code of dependencies, so they get no secrets and cannot write. Jobs that publish compile nothing.
+# No job uses a cache, because other workflows can write to it.
 name: Release
 on:
   push:
@@ -17,8 +20,13 @@ jobs:
   check:
     runs-on: ubuntu-latest
     timeout-minutes: 5
+    permissions:
+      contents: read
+      actions: read # Reads the protection rules of the environment.
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
       - run: .ci/release check "$GITHUB_REF_NAME"
       - name: Require private vulnerability reporting, which SECURITY.md relies on
         env:
@@ -29,24 +37,43 @@ jobs:
             echo "::error::Private vulnerability reporting is disabled: enable it in the repository settings"
             exit 1
           fi
-      - name: Require the variables and secrets of RELEASING.md
+      - name: Require a protected environment
+        env:
+          GH_TOKEN: ${{ github.token }}
+        # GitHub would create a missing environment on first use, without any protection.
+        run: |
+          rules=$(gh api "repos/$GITHUB_REPOSITORY/environments/release" --jq '.protection_rules[].type') || rules=
+          if ! grep -qx required_reviewers <<<"$rules"; then
+            echo "::error::The environment 'release' is missing or has no required reviewers: see .github/RELEASING.md"
+            exit 1
+          fi
+      - name: Require the variables of RELEASING.md
         env:
           DEB_MAINTAINER: ${{ vars.DEB_MAINTAINER != '' }}
           IMAGE_REGISTRY: ${{ vars.IMAGE_REGISTRY != '' }}
           IMAGE_NAME: ${{ vars.IMAGE_NAME != '' }}
           IMAGE_USER: ${{ vars.IMAGE_USER != '' }}
-          IMAGE_TOKEN: ${{ secrets.IMAGE_TOKEN != '' }}
-          CARGO_REGISTRY_TOKEN: ${{ secrets.CARGO_REGISTRY_TOKEN != '' }}
         run: |
-          for name in DEB_MAINTAINER IMAGE_REGISTRY IMAGE_NAME IMAGE_USER IMAGE_TOKEN CARGO_REGISTRY_TOKEN; do
+          for name in DEB_MAINTAINER IMAGE_REGISTRY IMAGE_NAME IMAGE_USER; do
             [ "${!name}" = true ] || { echo "::error::$name is not set: see .github/RELEASING.md"; exit 1; }
           done
+  advisories:
+    needs: check
+    runs-on: ubuntu-latest
+    timeout-minutes: 10
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - run: .ci/release advisories
   test:
     needs: check
     runs-on: ubuntu-latest
     timeout-minutes: 45
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
       - run: .ci/run
   build:
     needs: check
@@ -59,13 +86,16 @@ jobs:
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 45
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
       - if: runner.os == 'Linux'
         run: python3 -m wheel version || python3 -m pip install --break-system-packages wheel
       - run: .ci/release files target/files
         env:
           DEB_MAINTAINER: ${{ vars.DEB_MAINTAINER }}
-      - uses: actions/upload-artifact@v4
+      - run: .ci/check-packages target/files/*
+      - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
           name: files-${{ matrix.name }}
           path: target/files
@@ -76,29 +106,65 @@ jobs:
           CHISME_IMAGE: chisme:${{ matrix.name }}
         run: |
           crates/chisme-cli/packaging/build.sh image
+          .ci/check-packages "$CHISME_IMAGE"
           docker save --output target/image.tar "$CHISME_IMAGE"
       - if: runner.os == 'Linux'
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
           name: image-${{ matrix.name }}
           path: target/image.tar
-  # First among the jobs that publish: cargo builds every package before it uploads one, and may still find a problem.
-  crates:
-    needs: [test, build]
+  # Compiles each crate from its package, so that the job with the token can skip that.
+  dry-run:
+    needs: check
     runs-on: ubuntu-latest
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
       - run: .ci/release set-repository "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
-      - run: .ci/release crates
+      - run: .ci/release crates --dry-run
+  # First among the jobs that publish, because the registry may still refuse a crate.
+  crates:
+    needs: [advisories, test, build, dry-run]
+    runs-on: ubuntu-latest
+    timeout-minutes: 30
+    environment: release
+    permissions:
+      contents: read
+      id-token: write # Signs the attestation.
+      attestations: write # Stores the attestation.
+    steps:
+      - name: Require the secrets of RELEASING.md
+        env:
+          IMAGE_TOKEN: ${{ secrets.IMAGE_TOKEN != '' }}
+          CARGO_REGISTRY_TOKEN: ${{ secrets.CARGO_REGISTRY_TOKEN != '' }}
+        run: |
+          for name in IMAGE_TOKEN CARGO_REGISTRY_TOKEN; do
+            [ "${!name}" = true ] || { echo "::error::$name is not set: see .github/RELEASING.md"; exit 1; }
+          done
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - run: .ci/release set-repository "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY"
+      # Packaging is reproducible, so these are the bytes that cargo uploads.
+      - run: .ci/release package
+      - uses: actions/attest@1e69f48acb82d1966a394da916b4c1698aa569d6 # v4.2.2
+        with:
+          subject-path: target/package/*.crate
+      - run: .ci/release crates --no-verify
         env:
           CARGO_REGISTRY_TOKEN: ${{ secrets.CARGO_REGISTRY_TOKEN }}
   image:
     needs: crates
     runs-on: ubuntu-latest
     timeout-minutes: 15
+    environment: release
+    permissions:
+      id-token: write # Signs the attestation.
+      attestations: write # Stores the attestation.
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with:
           pattern: image-*
       - name: Push one image for both architectures
@@ -116,20 +182,36 @@ jobs:
             docker push "$image-$architecture"
           done
           docker buildx imagetools create --tag "$image" "$image-amd64" "$image-arm64"
+          for tag in "$image" "$image-amd64" "$image-arm64"; do
+            digest=$(docker buildx imagetools inspect "$tag" --format '{{json .Manifest}}' | jq -er .digest)
+            echo "${digest#sha256:}  $IMAGE_REGISTRY/$IMAGE_NAME"
+          done >digests
+          docker logout "$IMAGE_REGISTRY"
+      - uses: actions/attest@1e69f48acb82d1966a394da916b4c1698aa569d6 # v4.2.2
+        with:
+          subject-checksums: digests
   release:
     needs: image
     runs-on: ubuntu-latest
     timeout-minutes: 15
+    environment: release
     permissions:
-      contents: write
+      contents: write # Creates the release.
+      id-token: write # Signs the attestation.
+      attestations: write # Stores the attestation.
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/download-artifact@v4
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
         with:
           pattern: files-*
           merge-multiple: true
           path: target/files
       - run: .ci/release checksums target/files
+      - uses: actions/attest@1e69f48acb82d1966a394da916b4c1698aa569d6 # v4.2.2
+        with:
+          subject-path: target/files/*
       - name: Create the GitHub release
         env:
           GH_TOKEN: ${{ github.token }}

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use crate::harness::cli::CHISME;
-use crate::harness::packaging::{packaging, read};
+use crate::harness::packaging::{build_script, read};
 use crate::harness::run::clean;
 use crate::harness::{Loopback, Program, Run, chisme, needs, turn};
 
@@ -36,18 +36,22 @@ fn debian_package_runs_with_its_own_settings() {
     let loopback = Loopback::new();
     let dir = tempfile::tempdir().expect("made");
     let path = |file: &str| dir.path().join(file).to_str().expect("text").to_owned();
-    let mut build = Command::new(packaging("build.sh"));
-    let build = build.args(["deb", &path("chisme.deb")]).env("BINARY", CHISME);
+    let mut build = build_script();
+    build.args(["deb", &path("chisme.deb")]);
     // The test binary is large, so compressing it would take a minute.
     Run::of(build.env("DPKG_DEB_COMPRESSOR_TYPE", "none")).expect_success();
     Run::of(Command::new("dpkg-deb").args(["--extract", &path("chisme.deb"), &path("root")]))
         .expect_success();
+
+    let notices = std::fs::read_to_string(path("root/usr/share/doc/chisme/THIRD-PARTY-NOTICES"));
+    assert_eq!(notices.expect("the package has notices"), read("notices.hbs"));
 
     let unit = std::fs::read_to_string(path("root/lib/systemd/system/chisme.service"));
     let unit = unit.expect("a unit");
     let start = unit.lines().find_map(|line| line.strip_prefix("ExecStart=")).expect("a command");
     let example = std::fs::read_to_string(path("root/usr/share/doc/chisme/agent.toml"));
     let settings = example.expect("an example").replace("/etc/chisme/cookie", &path("cookie"));
+    assert!(settings.contains("\nencrypt = true"), "{settings}");
     std::fs::write(path("agent.toml"), settings).expect("written");
     let words: Vec<String> = start
         .split(' ')
@@ -75,8 +79,7 @@ fn python_wheel_installs_the_program() {
     }
     turn::take();
     let dir = tempfile::tempdir().expect("made");
-    let mut build = Command::new(packaging("build.sh"));
-    Run::of(build.arg("wheel").arg(dir.path()).env("BINARY", CHISME)).expect_success();
+    Run::of(build_script().arg("wheel").arg(dir.path())).expect_success();
     let mut files = std::fs::read_dir(dir.path()).expect("it is there");
     let wheel = files.next().expect("a wheel").expect("readable").path();
     let target = dir.path().join("installed");
@@ -85,6 +88,10 @@ fn python_wheel_installs_the_program() {
     Run::of(pip.arg(&target).arg(wheel)).expect_success();
     let version = Run::of(Command::new(target.join("bin/chisme")).arg("--version"));
     assert!(version.expect_success().starts_with("chisme "));
+    let licences =
+        target.join(concat!("chisme-", env!("CARGO_PKG_VERSION"), ".dist-info/licenses"));
+    let notices = std::fs::read_to_string(licences.join("THIRD-PARTY-NOTICES"));
+    assert_eq!(notices.expect("the wheel has notices"), read("notices.hbs"));
 }
 
 fn clean_command(program: &str) -> Command {

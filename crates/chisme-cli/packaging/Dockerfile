@@ -1,7 +1,8 @@
-# The image contains only the chisme binary. `build.sh image` puts a static build into the build context.
+# The image contains only the chisme binary and its licences. `build.sh image` puts a static build into the build context.
 ARG BASE=scratch
 FROM ${BASE}
 COPY chisme /chisme
+COPY doc /usr/share/doc/chisme
 COPY --chown=65532:65532 run /run/chisme
 USER 65532:65532
 # The agent creates this directory, so a volume may be mounted at /run/chisme.

@@ -4,26 +4,79 @@
 #   build.sh deb [FOLDER]   a Debian package, into FOLDER or the present one
 #   build.sh wheel [FOLDER] a Python wheel, for `pipx run chisme`; needs `pip install wheel`
 #   build.sh binary         only the binary; prints its path
+#   build.sh notices        only the third-party notices; prints their path
+# The first run compiles cargo-auditable and cargo-about into target/tools.
 # BINARY=FILE: packages that binary instead of building one.
+# NOTICES=FILE: packages those notices instead of generating them.
 # DEB_MAINTAINER='NAME <EMAIL>': the maintainer of the Debian package.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 root=$(cd "$here/../../.." && pwd)
+target=${CARGO_TARGET_DIR:-$root/target}
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
-# With a target, the flags do not reach build scripts and procedural macros, which cannot be static.
-static_binary() {
-    local host
-    host=$(rustc -vV | sed -n 's/^host: //p')
-    RUSTFLAGS="-C target-feature=+crt-static" cargo build --profile dist --locked --target "$host" \
+# install_tool CRATE@VERSION [OPTION...]: does nothing if that version is installed.
+install_tool() {
+    # A release build of a tool would cost more time than it saves.
+    cargo install --locked --debug --config profile.dev.debug=false --root "$target/tools" "$@" >&2
+}
+
+# Embeds the list of dependencies for `cargo audit bin`. Only Linux has static binaries.
+build_binary() {
+    local host flags=
+    host=$(rustc --print host-tuple)
+    [ "$(uname -s)" != Linux ] || flags="-C target-feature=+crt-static"
+    install_tool cargo-auditable@0.7.7
+    # With a target, the flags do not reach build scripts and procedural macros, which cannot be static.
+    RUSTFLAGS=$flags "$target/tools/bin/cargo-auditable" auditable build --profile dist --locked --target "$host" \
         --manifest-path "$root/Cargo.toml" --package chisme-cli --features grpc >&2
-    echo "${CARGO_TARGET_DIR:-$root/target}/$host/dist/chisme"
+    binary=$target/$host/dist/chisme
+}
+
+generate_notices() {
+    local inputs=("$root"/Cargo.{lock,toml} "$root"/crates/*/Cargo.toml "$here"/{about.toml,notices.hbs,build.sh})
+    notices=$target/THIRD-PARTY-NOTICES
+    # Generating them takes a minute.
+    if [ -f "$notices" ] && [ -z "$(find "${inputs[@]}" -newer "$notices")" ]; then return; fi
+    # Without optimising these two crates, matching the licence texts takes minutes.
+    install_tool cargo-about@0.9.3 --features cli --config profile.dev.debug-assertions=false \
+        --config profile.dev.package.spdx.opt-level=3 --config profile.dev.package.regex-automata.opt-level=1
+    # With --frozen, the texts come from the locked crates alone, and not from their repositories.
+    cargo fetch --locked --manifest-path "$root/Cargo.toml"
+    "$target/tools/bin/cargo-about" generate --frozen --fail --config "$here/about.toml" \
+        --manifest-path "$here/../Cargo.toml" --features grpc --target "$(rustc --print host-tuple)" \
+        --output-file "$work/notices" "$here/notices.hbs" >&2
+    [ "$(uname -s)" != Linux ] || libc_notice >>"$work/notices"
+    mv "$work/notices" "$notices"
+}
+
+libc_notice() {
+    local lgpl=/usr/share/common-licenses/LGPL-2.1
+    cat <<END
+
+================================================================================
+GNU Lesser General Public License 2.1 or later (LGPL-2.1-or-later)
+
+  The GNU C Library, $(getconf GNU_LIBC_VERSION), is linked statically: https://sourceware.org/glibc/
+  To link another version, rebuild chisme from its source code with \`build.sh binary\`.
+--------------------------------------------------------------------------------
+
+END
+    # Debian and Ubuntu, on which releases are built, have the text.
+    if [ -f "$lgpl" ]; then cat "$lgpl"; else echo https://www.gnu.org/licenses/lgpl-2.1.txt; fi
+}
+
+# install_licences FOLDER
+install_licences() {
+    install -Dm644 "$notices" "$1/THIRD-PARTY-NOTICES"
+    install -m644 "$root/LICENSE-APACHE" "$root/LICENSE-MIT" "$1"
 }
 
 image() {
     local image=${CHISME_IMAGE:-chisme} size
     install -D "$binary" "$work/chisme"
+    install_licences "$work/doc"
     mkdir -m 700 "$work/run"
     docker build --quiet --tag "$image" --build-arg "BASE=${BASE:-scratch}" --file "$here/Dockerfile" "$work"
     [ -z "${BASE:-}" ] || return 0
@@ -50,6 +103,7 @@ deb() {
     install -Dm644 "$here/systemd/sysusers.conf" "$package/usr/lib/sysusers.d/chisme.conf"
     install -Dm644 "$here/systemd/agent.toml" "$package/usr/share/doc/chisme/agent.toml"
     install -Dm644 "$root/LICENSE-MIT" "$package/usr/share/doc/chisme/copyright"
+    install_licences "$package/usr/share/doc/chisme"
     "$binary" man "$package/usr/share/man/man1"
     gzip -9n "$package"/usr/share/man/man1/*
     mkdir -p "$package/usr/share/bash-completion/completions" "$package/DEBIAN"
@@ -94,7 +148,7 @@ wheel() {
     machine=$(uname -m)
     package=$work/chisme-$version
     install -D "$binary" "$package/chisme-$version.data/scripts/chisme"
-    mkdir "$package/chisme-$version.dist-info"
+    install_licences "$package/chisme-$version.dist-info/licenses"
     cat >"$package/chisme-$version.dist-info/METADATA" <<END
 Metadata-Version: 2.1
 Name: chisme
@@ -114,9 +168,19 @@ END
 }
 
 case ${1:-} in
-    binary) static_binary ;;
+    binary)
+        build_binary
+        echo "$binary"
+        ;;
+    notices)
+        generate_notices
+        echo "$notices"
+        ;;
     image | deb | wheel)
-        binary=${BINARY:-$(static_binary)}
+        binary=${BINARY:-}
+        notices=${NOTICES:-}
+        [ -n "$binary" ] || build_binary
+        [ -n "$notices" ] || generate_notices
         "$@"
         ;;
     *)
