@@ -58,6 +58,7 @@ pub const BUILT_IN: &[(&str, &str)] = scenarios![
     "papers/swim-detection",
     "partitions/bridge",
     "partitions/heal-with-distant-members",
+    "partitions/leader-election",
     "partitions/long-partition",
     "partitions/majorities-ring",
     "partitions/one-link",

@@ -5,6 +5,7 @@ mod control_socket;
 mod http_api;
 mod metrics;
 mod port_in_use;
+mod refusals;
 mod reload_on_sighup;
 mod stop_signals;
 mod systemd_notify;

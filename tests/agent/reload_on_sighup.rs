@@ -148,7 +148,7 @@ fn sighup_does_not_return_to_the_cookie_before_a_rotation() {
     let new = seals();
     write(&path, &format!("accept_cookie_file = '{}'\n{lines}", further.display()));
     agent.signal(Signal::HUP);
-    agent.expect_log(&["keeping the accepted cookies"]);
+    agent.expect_log(&["also accepting the cookie from"]);
     assert_eq!(seals(), new);
 }
 

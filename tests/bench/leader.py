@@ -32,17 +32,20 @@ FILTER = "ip netns exec h$H nft 'add table ip f; add chain ip f i { type filter 
 LOSS = f"(for H in 1 2 3; do {FILTER % 'numgen random mod 100 < 30 drop'}; done)"
 KILL_HOST = "kill -9 $(ip netns pids h$H)"
 
+MAX_FIRST_ELECTION = 3.5
+
 # Each fault: its command for the leader's host H, the longest time without a leader, and whether two leaders are a failure.
 FAULTS = {
-    "graceful end": ("touch polite; kill $RUN", 1, True),
+    "graceful end": ("touch polite; kill $RUN", 0.2, True),
     "kill -9 of the agent": ("kill -9 $AGENT", 3, True),
     "kill -9 of chisme run": ("kill -9 $RUN", 3, True),
-    "dead host": (f"ip link set p$H nomaster; {KILL_HOST}", 10, True),
-    "partition": ("ip link set p$H nomaster", 10, True),
+    "dead host": (f"ip link set p$H nomaster; {KILL_HOST}", 3, True),
+    "partition": ("ip link set p$H nomaster", 3, True),
     "partition at 30 % loss": (f"{LOSS}; sleep 5; ip link set p$H nomaster", None, True),
     "frozen agent": ("kill -STOP $AGENT", None, True),
+    "frozen chisme run": ("kill -STOP $RUN", None, True),
     "frozen host": ("kill -STOP $(ip netns pids h$H)", None, False),
-    "rejecting firewall": (FILTER % "reject", None, False),
+    "rejecting firewall": (FILTER % "reject", None, True),
 }
 
 
@@ -52,7 +55,7 @@ def sh(script, check=True, **variables):
 
 def start(host, *arguments):
     environment = os.environ | {"CHISME_RUNTIME_DIR": f"{os.getcwd()}/run-{host}"}
-    return subprocess.Popen(["ip", "netns", "exec", f"h{host}", CHISME, *arguments], env=environment, stderr=subprocess.DEVNULL)
+    return subprocess.Popen(["ip", "netns", "exec", f"h{host}", CHISME, *arguments], env=environment, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
 
 
 def wait_for_terms(count):
@@ -65,7 +68,7 @@ def wait_for_terms(count):
 
 
 def measure(fault):
-    """Prints the seconds without a leader, and the seconds with two."""
+    """Prints the seconds until the first leader, the seconds without a leader after the fault, and the seconds with two."""
     sh("mount -t tmpfs tmpfs /run && ip link add lan up type bridge")
     os.environ["CHISME_COOKIE"] = secrets.token_hex(32)
     agents, runs = {}, {}
@@ -73,7 +76,11 @@ def measure(fault):
         sh("""ip netns add h$H && ip link add p$H master lan up type veth peer eth0 netns h$H &&
             ip -n h$H address add 10.0.0.$H/24 dev eth0 && ip -n h$H link set eth0 up && ip -n h$H link set lo up""", H=host)
         agents[host] = start(host, "agent", "--name", f"n{host}@h{host}.test", "--connect", "10.0.0.1", "--connect", "10.0.0.2")
-        runs[host] = start(host, *"run --leader job --max-candidates 3 --".split(), sys.executable, "-c", PROGRAM, str(host))
+    for host in HOSTS:
+        assert start(host, "wait", "--members", "3").wait() == 0, "the agents do not join"
+    started = time.monotonic()
+    for host in HOSTS:
+        runs[host] = start(host, *"run --leader job --max-candidates 3 --".split(), sys.executable, "-IS", "-c", PROGRAM, str(host))
     leader = int(wait_for_terms(1)[0].name[-1])
     time.sleep(2 + secrets.randbelow(100) / 100)
     sh(FAULTS[fault][0], H=leader, AGENT=agents[leader].pid, RUN=runs[leader].pid)
@@ -87,7 +94,7 @@ def measure(fault):
     for old, new in itertools.pairwise(terms):
         late = [moment for moment in old if new and moment >= new[0]]
         overlap += late[-1] - late[0] if late else 0
-    print(gap, overlap)
+    print(terms[0][0] - started, gap, overlap)
 
 
 def main(rounds):
@@ -97,9 +104,12 @@ def main(rounds):
         running = {fault: subprocess.Popen([*isolated, fault], stdout=subprocess.PIPE, text=True) for fault in FAULTS}
         for fault, process in running.items():
             results[fault].append([float(number) for number in process.communicate()[0].split()])
-    has_passed = True
+    firsts = [first for runs in results.values() for first, _, _ in runs]
+    has_passed = max(firsts) <= MAX_FIRST_ELECTION
+    print(f"first election: {statistics.median(firsts):.2f} s (worst {max(firsts):.2f}, target {MAX_FIRST_ELECTION})"
+          f"{'' if has_passed else ': MISSED'}")
     for fault, (_, max_gap, is_exclusive) in FAULTS.items():
-        gaps, overlaps = zip(*results[fault])
+        _, gaps, overlaps = zip(*results[fault])
         gap = statistics.median(gaps)
         is_met = (max_gap is None or max(gaps) <= max_gap) and not (is_exclusive and max(overlaps))
         has_passed &= is_met

@@ -36,8 +36,9 @@ async fn main() -> anyhow::Result<()> {
 }
 
 async fn report_terms(cluster: &Cluster, nodes: usize) -> anyhow::Result<()> {
+    let candidacy = cluster.candidacy("job", nodes).await?;
     loop {
-        let leader = cluster.lead("job", nodes).await?;
+        let leader = candidacy.elected().await?;
         loop {
             let before = monotonic_seconds();
             if !leader.is_held() {

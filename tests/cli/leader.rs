@@ -4,7 +4,7 @@
 
 use std::fs::File;
 
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal, test_kill_process};
 use tempfile::TempDir;
 
 use crate::harness::cli::{self, chisme_json};
@@ -78,10 +78,16 @@ fn program_is_gone_before_its_successor_starts() {
 }
 
 fn expect_no_overlap_after_faults(in_child: &str) {
-    let faults: [fn(&mut Election, usize); 5] = [
+    let faults: [fn(&mut Election, usize); 7] = [
         |election, leader| election.commands[leader].signal(Signal::TERM),
         |election, leader| election.commands[leader].signal(Signal::KILL),
+        |election, leader| election.commands[leader].signal(Signal::STOP),
         |election, leader| election.agents[leader].leave(),
+        // The second signal makes the agent exit without waiting for the program.
+        |election, leader| {
+            election.agents[leader].signal(Signal::TERM);
+            election.agents[leader].signal(Signal::INT);
+        },
         |election, leader| election.agents[leader].crash(),
         |election, leader| election.agents[leader].freeze(),
     ];
@@ -110,8 +116,7 @@ fn expect_stop_without_a_majority(in_child: &str) {
         let row: Vec<&str> = table.lines().nth(1)?.split_whitespace().collect();
         (row[..3] == ["job", &election.agents[leader].name, "2"]).then_some(leader)
     });
-    let refused = election.agents[leader].run(&["services", "deregister", "leader/job"]);
-    assert!(refused.stderr.contains("reserved"), "{refused}");
+    assert_eq!(election.agents[leader].run(&["services", "--json"]).stdout.trim(), "[]");
 
     for other in (0..3).filter(|other| *other != leader) {
         election.agents[other].crash();
@@ -134,9 +139,95 @@ fn command_ends_with_the_status_of_its_program() {
     assert_eq!(run.status, Some(7), "{run}");
     until("it has resigned", || agent.run(&["leaders", "--json"]).stdout.trim() == "[]");
     agent.run(&["run", "--leader", "job", "--", "true"]).expect_refused(&["--max-candidates"]);
+    agent
+        .run(&["run", "--leader", "job", "--max-candidates", "1", "--lease", "61s", "--", "true"])
+        .expect_refused(&["1s to 60s"]);
     let no_job = agent.run(&["run", "--max-candidates", "1", "--", "true"]);
     no_job.expect_refused(&["--leader"]);
     assert!(!no_job.stderr.contains("--service"), "{no_job}");
+}
+
+/// Starts the only candidate of a job. Its shell script runs in `dir`, and first appends its term
+/// to the file `terms`.
+fn single_candidate(agent: &Agent, dir: &TempDir, flags: &[&str], script: &str) -> Program {
+    let script = format!("cd {}; echo $CHISME_LEADER_TERM >>terms; {script}", dir.path().display());
+    let run = ["run", "--leader", "job", "--max-candidates", "1", "--lease", "3s"];
+    cli::start(agent.dir(), &[&run, flags, &["--", "sh", "-c", &script]].concat())
+}
+
+/// Waits until the program of `single_candidate` has started more often than `seen`, and returns
+/// its terms.
+#[track_caller]
+fn terms_after(seen: usize, dir: &TempDir) -> Vec<u64> {
+    until_some("the program starts", || {
+        let text = std::fs::read_to_string(dir.path().join("terms")).ok()?;
+        let terms: Vec<u64> = text.lines().map(|line| line.parse().expect("a term")).collect();
+        (terms.len() > seen).then_some(terms)
+    })
+}
+
+#[test]
+fn program_of_a_hung_command_stops_and_later_gets_a_higher_term() {
+    let loopback = Loopback::new();
+    let (agent, _) = agent(&loopback, 1, &[]);
+    let dir = TempDir::new().expect("made");
+    let script = "echo $$ >pid; exec sleep 600";
+    let command = single_candidate(&agent, &dir, &[], script);
+    until("the program runs, and its term is shown", || {
+        let job = &chisme_json(agent.dir(), &["leaders", "--json"])[0];
+        let is_shown = job["term"].as_u64() == terms_after(0, &dir).pop();
+        is_shown && job["lease_ms"] == 3_000
+    });
+
+    command.signal(Signal::STOP);
+    until("the program has ended", || {
+        let text = std::fs::read_to_string(dir.path().join("pid")).unwrap_or_default();
+        let program = text.trim().parse().ok().and_then(Pid::from_raw);
+        program.is_some_and(|program| test_kill_process(program).is_err())
+    });
+    let seen = terms_after(0, &dir).len();
+    command.signal(Signal::CONT);
+    command.expect("lost leadership");
+    assert!(terms_after(seen, &dir).is_sorted_by(|old, new| old < new));
+}
+
+#[test]
+fn leader_resigns_when_a_check_that_has_passed_fails() {
+    let loopback = Loopback::new();
+    let (agent, _) = agent(&loopback, 1, &[]);
+    let dir = TempDir::new().expect("made");
+    let healthy = dir.path().join("healthy");
+    let check = format!("exec:test -e {}", healthy.display());
+    let flags = ["--service", "db:5432", "--check", &check, "--interval", "100ms"];
+    let command = single_candidate(&agent, &dir, &flags, "exec sleep 600");
+    let status_is = |status: &str| agent.run(&["services"]).stdout.contains(status);
+    until("the check has not passed yet", || status_is("starting"));
+
+    std::fs::write(&healthy, "").expect("written");
+    until("the check passes", || status_is("running"));
+    assert!(!command.lines().iter().any(|line| line.contains("health check has failed")));
+    // The check counts whatever status an operator has set.
+    agent.run(&["services", "drain", "db"]);
+    let seen = terms_after(0, &dir).len();
+    std::fs::remove_file(&healthy).expect("removed");
+    command.expect("the health check has failed");
+    terms_after(seen, &dir);
+}
+
+#[test]
+fn check_that_fails_during_a_graceful_stop_does_not_cut_it_short() {
+    let loopback = Loopback::new();
+    let (agent, _) = agent(&loopback, 1, &[]);
+    let dir = TempDir::new().expect("made");
+    let check = format!("exec:test ! -e {}/stopping", dir.path().display());
+    let flags = ["--service", "db:5432", "--check", &check, "--interval", "100ms", "--drain", "0s"];
+    let script = "trap ': >stopping; sleep 2; exit 7' TERM; : >ready; sleep 600 & wait";
+    let mut command = single_candidate(&agent, &dir, &flags, script);
+    until("the check passes", || {
+        dir.path().join("ready").exists() && agent.run(&["services"]).stdout.contains("running")
+    });
+    command.signal(Signal::TERM);
+    assert_eq!(command.expect_end(), Some(7));
 }
 
 /// Only on Linux can `chisme run` end a child that has left the process group.

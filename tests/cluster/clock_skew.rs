@@ -64,7 +64,8 @@ fn key_change_expects_restarting_member_after_clock_step() {
     two.leave();
     one.expect("left", &two.name);
 
-    let run = one.run(&["keys", "revoke", "--others"]);
+    let key = one.status()["keys"][0]["key"].as_str().expect("an id").to_owned();
+    let run = one.run(&["keys", "revoke", &key]);
     assert_eq!(run.status, Some(1), "{run}");
     assert!(run.stderr.contains(&two.name), "{run}");
 }

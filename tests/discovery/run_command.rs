@@ -267,6 +267,8 @@ fn expect_each_signal_once(interrupts: &[Signal]) {
     assert_eq!(status(), "running", "the program goes on");
     let mut words = ["second", "third"].into_iter();
     for signal in interrupts {
+        // The kernel merges a signal with one of the same number that is still pending.
+        until("`chisme run` has received the last signal", || !has_pending_signal(pid));
         kill_process(pid, *signal).expect("it runs");
         terminal.expect(words.next().expect("a word for each"));
         assert_eq!(status(), "draining");
@@ -274,6 +276,18 @@ fn expect_each_signal_once(interrupts: &[Signal]) {
     kill_process(pid, Signal::TERM).expect("it runs");
     assert_eq!(terminal.expect_end(), Some(143));
     assert!(!terminal.expect("first").contains(words.next().expect("a word is left")));
+}
+
+/// Returns whether a process, or one of its descendants, has yet to handle a signal. Linux only.
+fn has_pending_signal(process: Pid) -> bool {
+    let status = fs::read_to_string(format!("/proc/{process}/status")).expect("it runs");
+    let mask = status.lines().find_map(|line| line.strip_prefix("ShdPnd:")).expect("a mask");
+    if u64::from_str_radix(mask.trim(), 16) != Ok(0) {
+        return true;
+    }
+    let children = format!("/proc/{process}/task/{process}/children");
+    let children = fs::read_to_string(children).expect("it runs");
+    children.split_whitespace().map(parse_pid).any(has_pending_signal)
 }
 
 /// A shell that prints the id of its parent, and then waits for a web server on `port`.

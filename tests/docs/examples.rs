@@ -42,14 +42,21 @@ fn job_moves_when_its_node_freezes() {
     let store = store.to_str().expect("a plain path");
     let nodes = ["a@127.0.0.1", "b@127.0.0.1", "c@127.0.0.1"];
     let nodes = nodes.map(|name| example("singleton", &[store, name, FIRST]));
-    let leader = |token: &str| {
-        until_some(&format!("a leader {token}"), || {
-            nodes.iter().find(|node| node.lines().iter().any(|line| line.ends_with(token)))
+    // Returns the node that has worked with the highest token, and that token.
+    let leader_after = |old: &str| {
+        until_some("a leader with a higher token", || {
+            let tokens = nodes.iter().flat_map(|node| {
+                let lines = node.lines().into_iter();
+                lines.filter_map(move |line| {
+                    Some((node, line.split_once("with token ")?.1.to_owned()))
+                })
+            });
+            tokens.max_by_key(|(_, token)| token.clone()).filter(|(_, token)| token.as_str() > old)
         })
     };
-    let first = leader("with token 1");
+    let (first, old_token) = leader_after("");
     first.signal(Signal::STOP);
-    leader("with token 2");
+    let (_, new_token) = leader_after(&old_token);
     first.signal(Signal::CONT);
     first.expect("stops: ");
     let pieces = |token: &str| {
@@ -58,7 +65,7 @@ fn job_moves_when_its_node_freezes() {
         let piece = |line: String| line.split(' ').nth(4)?.trim_end_matches(',').parse().ok();
         lines.filter_map(piece).collect::<Vec<u64>>()
     };
-    assert!(pieces("token 1").iter().max() < pieces("token 2").iter().min());
+    assert!(pieces(&old_token).iter().max() < pieces(&new_token).iter().min());
 }
 
 #[test]

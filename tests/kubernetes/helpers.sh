@@ -14,6 +14,12 @@ addresses() {
         awk -v filter="${2:-.}" '$1 != "<none>" && $2 == "<none>" && $3 ~ filter { print $1 }'
 }
 
+# live_pods APP: prints the pods that are not being deleted.
+live_pods() {
+    kubectl get pods --selector "app=$1" --no-headers --output 'custom-columns=NAME:.metadata.name,END:.metadata.deletionTimestamp' |
+        awk '$2 == "<none>" { print "pod/" $1 }'
+}
+
 # answers PATH APP: prints the answer of each pod, whatever its status code.
 answers() {
     local address
@@ -42,10 +48,13 @@ set_cookie() {
         kubectl apply --filename - >/dev/null
 }
 
-# apply MANIFEST: only the images differ from the shipped file. A web server of busybox stands for the service of sidecar.yaml.
+# apply MANIFEST: only the images differ from the shipped file. A web server of busybox stands for the service of sidecar.yaml,
+# and a shell for the program of leader.yaml.
 apply() {
     local server='touch /tmp/healthz; trap exit TERM; httpd -f -p 9002 -h /tmp \& wait'
+    local job='echo works in term $CHISME_LEADER_TERM; exec sleep 3600'
     sed -e 's|image: chisme$|image: chisme:test|' -e 's|image: traefik:.*|image: traefik:test|' \
+        -e 's|image: .*/invoices$|image: invoices:test|' -e "s|args: .python3, invoices.py.|args: [sh, -c, '$job']|" \
         -e "s|^\( *\)image: .*/billing$|\1image: busybox:local\n\1args: [sh, -c, \"$server\"]|" "$manifests/$1" |
         kubectl apply --filename - >/dev/null
 }
@@ -96,7 +105,12 @@ stays_stuck() {
     for pod in $2; do kubectl wait "$pod" --for condition=Ready --timeout 1s >/dev/null || return; done
 }
 
-sealing_keys() { answers /v1/status chisme | grep -o '"keys":\[{"key":"[0-9a-f]*' | sort -u; }
+# Only the Unix socket shows key ids.
+key_lines() {
+    local pod
+    for pod in $(live_pods chisme); do in_pod "$pod" status | awk '$1 == "key"'; done
+}
+sealing_keys() { key_lines | awk '/sends/ { print $2 }' | sort -u; }
 has_one_key_but() { [ "$(sealing_keys | wc -l)" = 1 ] && [ "$(sealing_keys)" != "$1" ]; }
 
 # add_dead_addresses COUNT: adds addresses without a pod to the headless service.
@@ -109,4 +123,20 @@ addressType: IPv4
 ports: [{ name: gossip, protocol: UDP, port: 4747 }]
 endpoints: [$(seq --format '{ addresses: [10.244.9.%g] }' --separator ', ' "$1")]
 END
+}
+
+# running_terms: prints the term of each program of leader.yaml that runs now.
+running_terms() {
+    local pod
+    for pod in $(live_pods invoices); do
+        kubectl exec "$pod" --container invoices -- pidof sleep >/dev/null 2>&1 || continue
+        kubectl logs "$pod" --container invoices | awk '/^works in term/ { term = $4 } END { print term }'
+    done
+}
+
+# has_one_term_above TERM
+has_one_term_above() {
+    local terms
+    terms=$(running_terms)
+    [ "$(wc -w <<<"$terms")" = 1 ] && [ "$terms" -gt "$1" ]
 }

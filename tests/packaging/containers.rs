@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use crate::harness::cli::CHISME;
 use crate::harness::http::Api;
+use crate::harness::packaging::build_script;
 use crate::harness::run::clean;
 use crate::harness::wait::until_some;
 use crate::harness::{Program, Run, chisme, needs, turn, until};
@@ -25,10 +26,10 @@ fn docker(arguments: &[&str]) -> String {
 }
 
 /// Builds the image with the binary of this test run, which needs shared libraries. A release has a static one.
-fn build_image(packaging: &Path) {
+fn build_image() {
     let build = || {
-        let mut build = Command::new(packaging.join("build.sh"));
-        build.arg("image").env("BINARY", CHISME).env("CHISME_IMAGE", IMAGE);
+        let mut build = build_script();
+        build.arg("image").env("CHISME_IMAGE", IMAGE);
         build
     };
     let refused = Run::of(&mut build());
@@ -149,7 +150,7 @@ fn containers_form_cluster_and_survive_faults() {
     }
     turn::take();
     let packaging = Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging");
-    build_image(&packaging);
+    build_image();
     let file = packaging.join("compose.yaml").to_str().expect("text").to_owned();
     let project = Project { name: format!("chisme-test-{}", std::process::id()), file };
 
@@ -160,7 +161,10 @@ fn containers_form_cluster_and_survive_faults() {
     expect_complete(&nodes);
     let formed = started.elapsed();
     let port = docker(&["port", &nodes[0].id, "4780"]);
-    assert_eq!(Api::Tcp(port.lines().next().expect("a port").to_owned()).get("/ready").status, 200);
+    let published = Api::Tcp(port.lines().next().expect("a port").to_owned());
+    assert_eq!(published.get("/ready").status, 200);
+    assert_eq!(published.send("POST", "/v1/leave", "", "").status, 403);
+    assert_eq!(nodes[0].ask("status")["encrypt"], "true");
 
     let services = [0, 1].map(|n| nodes[n].start_service());
     until("all know both services", || nodes.iter().all(|node| node.services() == Some(2)));

@@ -35,7 +35,7 @@ fn variables(container: &Value) -> BTreeMap<String, String> {
 #[test]
 fn agent_runs_as_kubernetes_manifests_say() {
     std::thread::scope(|scope| {
-        for file in ["agents.yaml", "statefulset.yaml", "sidecar.yaml"] {
+        for file in ["agents.yaml", "statefulset.yaml", "sidecar.yaml", "leader.yaml"] {
             scope.spawn(|| expect_agent_to_run(file));
         }
     });
@@ -95,6 +95,8 @@ fn expect_agent_to_run(file: &str) {
     let cookie_file = format!("{}/cookie", mount["mountPath"].as_str().expect("a path"));
     assert_eq!(variables.remove("CHISME_COOKIE_FILE"), Some(cookie_file), "{file}");
     assert_eq!(variables["CHISME_REQUIRE_SEEDS"], "true", "{file}");
+    assert_eq!(variables["CHISME_ENCRYPT"], "true", "{file}");
+    assert!(!variables.contains_key("CHISME_HTTP_WRITE"), "{file}: writes would need a token");
     spec = spec.cookie("a-cookie-from-a-secret");
     for (name, value) in variables {
         spec = spec.env(&name, &value);

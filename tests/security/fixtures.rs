@@ -1,6 +1,10 @@
-//! Clusters whose datagrams an attacker records or forges.
+//! Clusters whose datagrams an attacker records or forges, and clusters that change their cookie.
 
-use crate::harness::{Agent, Loopback, Relay, Spec, until};
+use std::path::PathBuf;
+
+use tempfile::TempDir;
+
+use crate::harness::{Agent, Loopback, Relay, Spec, until, write_private as write};
 
 /// Two members, and all datagrams from the first to the second, recorded by a relay.
 pub(crate) struct Recorded {
@@ -49,4 +53,42 @@ fn rejected(agent: &Agent) -> u64 {
     let counters = status["counters"].as_object().expect("an object");
     let rejections = counters.iter().filter(|(name, _)| name.starts_with("rejected_"));
     rejections.filter_map(|(_, count)| count.as_u64()).sum()
+}
+
+/// Three agents on loopback, each with a cookie file of its own.
+pub(crate) struct RotatingAgents {
+    pub(crate) loopback: Loopback,
+    pub(crate) dir: TempDir,
+    pub(crate) agents: Vec<Agent>,
+}
+
+impl RotatingAgents {
+    pub(crate) fn start() -> Self {
+        Self::on(Loopback::new())
+    }
+
+    pub(crate) fn on(loopback: Loopback) -> Self {
+        let dir = TempDir::new().expect("a directory");
+        let mut rotating = Self { loopback, dir, agents: Vec::new() };
+        for host in 1..=3 {
+            write(&rotating.file(host), &"0d".repeat(32));
+            rotating.agents.push(rotating.spec(host).start_ready());
+        }
+        let sees_all = |agent: &Agent| agent.view().len() == 2;
+        until("they see each other", || rotating.agents.iter().all(sees_all));
+        rotating
+    }
+
+    pub(crate) fn file(&self, host: u8) -> PathBuf {
+        self.dir.path().join(format!("n{host}")).join("cookie")
+    }
+
+    pub(crate) fn spec(&self, host: u8) -> Spec {
+        let (name, file) = (format!("n{host}@chisme.test"), self.file(host));
+        let bind = self.loopback.at(host);
+        let file = file.to_str().expect("text");
+        let spec =
+            Spec::plain(&name).args(&["--name", &name, "--cookie-file", file, "--bind", &bind]);
+        if host == 1 { spec.no_seeds() } else { spec.seeds(&[&self.loopback.at(1)]) }
+    }
 }

@@ -1,12 +1,13 @@
 //! Changes of the cookie: node by node with files, and on all nodes with one command.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
 use rustix::process::Signal;
 use tempfile::TempDir;
 
+use super::fixtures::RotatingAgents;
 use crate::harness::cli::CHISME;
 use crate::harness::http::Api;
 use crate::harness::pause::run_with_pause;
@@ -62,7 +63,8 @@ fn earlier_cookie_opens_datagrams_until_it_is_revoked() {
     ] {
         first.run(&["keys", "revoke", wrong]).expect_refused(&[why]);
     }
-    let others = ["keys", "revoke", "--others", "--without-missing"];
+    let new = file("new");
+    let others = ["keys", "revoke", "--others", "--cookie-file", &new, "--without-missing"];
     let refused = first.run(&others);
     let why = "still send with a different key: n2@chisme.test n3@chisme.test";
     assert!(refused.status == Some(1) && refused.stderr.contains(why), "{refused}");
@@ -82,7 +84,7 @@ fn earlier_cookie_opens_datagrams_until_it_is_revoked() {
     third.crash();
     until("the crash is seen", || first.view().len() == 1);
     write(Path::new(&file("last")), &"77".repeat(32));
-    let refused = first.run(&others[..3]);
+    let refused = first.run(&others[..5]);
     assert!(
         refused.stderr.contains("may only be partitioned or restarting: n3@chisme.test"),
         "{refused}"
@@ -100,42 +102,8 @@ fn earlier_cookie_opens_datagrams_until_it_is_revoked() {
     assert!(step(2).is_some() && step(2) < step(1), "{log}");
 }
 
-/// Three agents on loopback, each with a cookie file of its own.
-struct RotatingAgents {
-    loopback: Loopback,
-    dir: TempDir,
-    agents: Vec<Agent>,
-}
-
-impl RotatingAgents {
-    fn start() -> Self {
-        Self::on(Loopback::new())
-    }
-
-    fn on(loopback: Loopback) -> Self {
-        let dir = TempDir::new().expect("a directory");
-        let mut rotating = Self { loopback, dir, agents: Vec::new() };
-        for host in 1..=3 {
-            write(&rotating.file(host), &"0d".repeat(32));
-            rotating.agents.push(rotating.spec(host).start_ready());
-        }
-        let sees_all = |agent: &Agent| agent.view().len() == 2;
-        until("they see each other", || rotating.agents.iter().all(sees_all));
-        rotating
-    }
-
-    fn file(&self, host: u8) -> PathBuf {
-        self.dir.path().join(format!("n{host}")).join("cookie")
-    }
-
-    fn spec(&self, host: u8) -> Spec {
-        let (name, file) = (format!("n{host}@chisme.test"), self.file(host));
-        let bind = self.loopback.at(host);
-        let file = file.to_str().expect("text");
-        let spec =
-            Spec::plain(&name).args(&["--name", &name, "--cookie-file", file, "--bind", &bind]);
-        if host == 1 { spec.no_seeds() } else { spec.seeds(&[&self.loopback.at(1)]) }
-    }
+fn revoke_others(keep: &Path) -> [&str; 5] {
+    ["keys", "revoke", "--others", "--cookie-file", keep.to_str().expect("text")]
 }
 
 /// As when Kubernetes updates a mounted Secret, pod by pod.
@@ -217,7 +185,7 @@ fn key_changes_wait_for_a_member_that_is_restarting() {
     let failed = rotating.agents[0].run(&["keys", "rotate", "--timeout", "1s"]);
     assert!(failed.status == Some(1) && failed.stderr.contains("missing: n3"), "{failed}");
     assert!(failed.stderr.contains("the old key stays in use"), "{failed}");
-    let failed = rotating.agents[0].run(&["keys", "revoke", "--others"]);
+    let failed = rotating.agents[0].run(&revoke_others(&rotating.file(1)));
     assert!(failed.status == Some(1) && failed.stderr.contains("restarting: n3"), "{failed}");
     rotating.spec(3).start_ready().expect_view(&["n1@chisme.test", "n2@chisme.test"]);
 }
@@ -254,7 +222,30 @@ fn rotation_fails_if_a_restart_locks_a_member_out() {
     fs::copy(rotating.file(1), rotating.file(3)).expect("it is there");
     let _restarted = rotating.spec(3).start_ready();
     first.expect_view(&["n2@chisme.test", "n3@chisme.test"]);
-    first.run(&["keys", "revoke", "--others"]).expect_success();
+    first.run(&revoke_others(&rotating.file(1))).expect_success();
+}
+
+/// The others have retired the key of the member that missed the switch, and it runs the next rotation.
+#[test]
+fn member_that_missed_the_switch_can_complete_the_rotation() {
+    let rotating = RotatingAgents::start();
+    let [first, _, third] = rotating.agents.as_slice() else { panic!("three agents") };
+    let block = |addrs: &[String]| {
+        let body = serde_json::json!({ "addrs": addrs }).to_string();
+        assert_eq!(Api::of(third.dir()).send("POST", "/v1/block", "", &body).status, 200);
+        // The block is only queued. The node handles requests in order, so this waits for it.
+        third.status();
+    };
+    let failed = run_with_pause(first, &["keys", "rotate", "--timeout", "1s"], "\"seal\"", || {
+        block(&[rotating.loopback.at(1), rotating.loopback.at(2)]);
+    });
+    assert!(failed.stderr.contains("send with the new key; missing: n3"), "{failed}");
+    block(&[]);
+    until("it is back", || rotating.agents.iter().all(|agent| agent.status()["up"] == 3));
+
+    let rotated = third.run(&["keys", "rotate"]);
+    assert!(rotated.stderr.contains("interrupted rotation"), "{rotated}");
+    assert!(rotated.expect_success().contains("all 3 members reject all other keys"));
 }
 
 #[test]
@@ -286,7 +277,8 @@ fn rotation_fails_if_a_member_joins_and_leaves_between_two_steps() {
 fn revocation_fails_if_a_member_leaves_meanwhile() {
     let mut rotating = RotatingAgents::start();
     let mut third = rotating.agents.remove(2);
-    let revoke = ["keys", "revoke", "--others"];
+    let keep = rotating.file(1);
+    let revoke = revoke_others(&keep);
     let failed = run_with_pause(&rotating.agents[0], &revoke, "\"only\"", || third.leave());
     assert!(failed.status == Some(1) && failed.stderr.contains("revocation: n3"), "{failed}");
 }

@@ -1,10 +1,12 @@
 //! Cookies, encryption, and attacks on real agents.
 
+mod cookie_files;
 mod cookie_handling;
 mod encryption;
 mod fixtures;
 mod garbage_datagrams;
 mod hostile_clients;
+mod http_tokens;
 mod key_rotation;
 mod replay_protection;
 

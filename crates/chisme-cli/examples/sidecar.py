@@ -1,9 +1,9 @@
-"""A service with the sidecar `chisme agent --http HOST:PORT --http-write true`: python3 sidecar.py HOST:PORT OWN_PORT
-It registers itself, watches the other instances, calls them, and deregisters itself on SIGTERM."""
-import atexit, http.client, http.server, json, random, signal, sys, threading, time
+"""Registers with `chisme agent --http HOST:PORT --http-write true` and calls its peers: python3 sidecar.py HOST:PORT OWN_PORT"""
+import atexit, http.client, http.server, json, os, random, signal, sys, threading, time
 from urllib.request import Request, urlopen
 
 AGENT, PORT, instances = f"http://{sys.argv[1]}/v1", int(sys.argv[2]), []
+TOKEN = {"Authorization": f"Bearer {os.environ.get('CHISME_HTTP_TOKEN', '')}"}  # for an agent with --http-token-file
 
 class Hello(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
@@ -12,7 +12,7 @@ class Hello(http.server.BaseHTTPRequestHandler):
         self.wfile.write(f"hello from {PORT}\n".encode())
 
 def register():  # the agent deregisters the service 1.5 s after the last request
-    urlopen(Request(f"{AGENT}/services/hello", b'{"port": %d, "ttl": "1500ms"}' % PORT, method="PUT"))
+    urlopen(Request(f"{AGENT}/services/hello", b'{"port": %d, "ttl": "1500ms"}' % PORT, TOKEN, method="PUT"))
 
 def follow_instances():
     for line in urlopen(f"{AGENT}/events"):
@@ -32,7 +32,7 @@ def repeat(task):
             print(f"{task.__name__}: {error}", file=sys.stderr)
         time.sleep(0.5)
 
-atexit.register(urlopen, Request(f"{AGENT}/services/hello", method="DELETE"))
+atexit.register(urlopen, Request(f"{AGENT}/services/hello", headers=TOKEN, method="DELETE"))
 signal.signal(signal.SIGTERM, lambda *_: sys.exit())
 for task in register, follow_instances, call:
     threading.Thread(target=repeat, args=[task], daemon=True).start()

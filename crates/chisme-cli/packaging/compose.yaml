@@ -7,9 +7,12 @@ services:
     environment:
       CHISME_SNAME: node # followed by @ and the container ID
       CHISME_COOKIE: ${CHISME_COOKIE:-for-trying-out-only}
+      CHISME_ENCRYPT: "true"
       CHISME_CONNECT: node
       CHISME_HTTP: "[::]:4780" # all addresses
-      CHISME_HTTP_WRITE: ${CHISME_HTTP_WRITE:-false} # true lets programs register services over HTTP
+      # true lets programs that share a container's network register services at 127.0.0.1.
+      # Other containers and the host need a token: see the Docker guide.
+      CHISME_HTTP_WRITE: ${CHISME_HTTP_WRITE:-false}
       CHISME_EVENTS: json # `docker compose logs` shows each change
     # Publishes each container's status page and API on a host port: see `docker compose ps`.
     ports: ["127.0.0.1::4780"]

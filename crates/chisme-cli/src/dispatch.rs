@@ -117,8 +117,9 @@ async fn run_client_command(command: Command, target: &Target) -> anyhow::Result
             KeysCommand::Revoke { key: Some(key), without_missing, .. } => {
                 keys::revoke::revoke(&agent, key, without_missing).await
             }
-            KeysCommand::Revoke { key: None, without_missing, .. } => {
-                keys::revoke::revoke_others(&agent, without_missing).await
+            KeysCommand::Revoke { key: None, cookie_file, without_missing, .. } => {
+                let keep = cookie_file.expect("clap requires it for --others");
+                keys::revoke::revoke_others(&agent, &keep, without_missing).await
             }
         },
         Command::Tags { command } => match command {

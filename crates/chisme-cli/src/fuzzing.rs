@@ -1,5 +1,6 @@
 //! An in-process agent and DNS server, for the fuzz targets `api` and `dns`.
 
+use std::net::Ipv4Addr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,12 +15,12 @@ use tokio::time::timeout;
 use crate::agent::candidacies::Candidacies;
 use crate::agent::catalog::{Catalog, Retention};
 use crate::agent::checks::tcp::Dialer;
-use crate::agent::desired::record::Detail;
 use crate::agent::desired::saved::Loaded;
 use crate::agent::desired::state::DesiredState;
 use crate::agent::event_log::EventLog;
 use crate::agent::message_log::MessageLog;
 use crate::agent::metrics::Metrics;
+use crate::agent::refusals::Refusals;
 use crate::agent::registry::handle::Registry;
 use crate::agent::state::AgentState;
 pub use crate::dns::fuzzing::NameServer;
@@ -86,9 +87,9 @@ impl Agent {
         let Loaded { mut state, lost } = DesiredState::from_file(&file);
         assert!(lost.is_empty(), "cannot restore {lost:?} from {}", file.escape_ascii());
         assert!(state.to_file().as_ref() == Some(&file), "{} has changed", file.escape_ascii());
-        let record = state.record(Detail::Full);
+        let record = state.record();
         record.check().expect("the node accepts the record");
-        let published = before.record(Detail::Full);
+        let published = before.record();
         assert_eq!(record.tags, published.tags);
         assert!(record.services.keys().eq(published.services.keys()));
         while let Some(deadline) = state.next_deadline() {
@@ -111,9 +112,11 @@ impl Agent {
             Socket::Control => self.control.clone(),
             Socket::Http => self.http.clone(),
         };
-        let (client, _evicted) = self.clients.admit(Source::Local);
+        let loopback = Ipv4Addr::LOCALHOST.into();
+        let (client, _evicted) = self.clients.admit(Source::Ip(loopback));
         let (ours, theirs) = tokio::io::duplex(64 * 1024);
-        let served = self.runtime.spawn(serve_connection(theirs, client.clone(), router));
+        let served =
+            self.runtime.spawn(serve_connection(theirs, client.clone(), Some(loopback), router));
         let status = self.runtime.block_on(exchange(ours, bytes, limit));
         // The handler has had its turn after this, so an input that panics does so on a slow machine, too.
         _ = self.runtime.block_on(client.run(|| ()));
@@ -152,6 +155,9 @@ async fn start_node(dir: &Path) -> Arc<AgentState> {
         notices: Default::default(),
         origins: Default::default(),
         cookie_file: Arc::default(),
+        cookie_problems: Default::default(),
+        token_file: None,
+        refusals: Arc::new(Refusals::new()),
     })
 }
 

@@ -26,6 +26,8 @@ numbered! {
         NotAllowed = 8 "not_allowed",
         /// Authentic, but not encrypted, and this node requires encryption.
         Unencrypted = 9 "unencrypted",
+        /// A key change that was sealed with a retired or configured key, which can only gossip.
+        KeyChangeRefused = 10 "key_change_refused",
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::context::{Action, Context, Timer};
 use crate::wire::{ContentId, Item, Published, record_to_bytes};
-use crate::{Instant, Record, RecordEdit, RecordError};
+use crate::{Instant, Participant, Record, RecordEdit, RecordError, Subject};
 
 /// How long a change waits for further ones, and the minimum time between two versions.
 const COALESCE_DELAY: Duration = Duration::from_millis(50);
@@ -21,7 +21,9 @@ pub(crate) struct Metadata {
 }
 
 impl Metadata {
-    pub(crate) fn new(own: Record) -> Self {
+    pub(crate) fn new(mut own: Record) -> Self {
+        // The record may have been copied from another node.
+        own.candidacies.clear();
         Self { own: Arc::new(own), published: None }
     }
 
@@ -55,6 +57,21 @@ impl Metadata {
         self.own = Arc::new(record);
         self.publish_soon(cx);
         Ok(true)
+    }
+
+    /// Adds, changes or removes a candidacy.
+    pub(crate) fn announce(
+        &mut self,
+        subject: Subject,
+        participant: Option<Participant>,
+        cx: &mut Context<'_>,
+    ) {
+        let candidacies = &mut Arc::make_mut(&mut self.own).candidacies;
+        match participant {
+            Some(participant) => candidacies.insert(subject, participant),
+            None => candidacies.remove(&subject),
+        };
+        self.publish_soon(cx);
     }
 
     fn publish_soon(&self, cx: &mut Context<'_>) {

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The module of each component. `join::leave` and `join::reconnect` are no part of `join`.
-const COMPONENTS: [&str; 17] = [
+const COMPONENTS: [&str; 18] = [
     "detector::lifelines",
     "detector::isolation",
     "detector::schedule",
@@ -18,6 +18,7 @@ const COMPONENTS: [&str; 17] = [
     "join",
     "join::leave",
     "join::reconnect",
+    "leases",
     "membership::admission",
     "metadata",
     "path::mtu",

@@ -12,7 +12,7 @@
 
 use std::cmp::Reverse;
 
-use chisme_proto::NodeName;
+use chisme_proto::{NodeName, Service};
 use rand::RngExt;
 
 use crate::{Instance, Member};
@@ -53,7 +53,7 @@ impl Candidate for Instance {
     }
 
     fn id(&self) -> &str {
-        if self.service.id == self.service.name { "" } else { &self.service.id }
+        distinct_id(&self.service)
     }
 }
 
@@ -171,16 +171,43 @@ pub fn in_zone<'a, C: Candidate>(candidates: &'a [C], zone: &str) -> Vec<&'a C> 
 
 /// The score for a key. The name decides between equal scores.
 fn rank<C: Candidate>(candidate: &C, key: &[u8]) -> (u64, NodeName) {
-    const OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
-    const PRIME: u64 = 0x0000_0100_0000_01b3;
     let name = &candidate.member().name;
-    let id = candidate.id();
-    let id = (!id.is_empty()).then_some(b' ').into_iter().chain(id.bytes());
-    let mut hash = OFFSET;
-    for byte in name.as_str().bytes().chain(id).chain([0]).chain(key.iter().copied()) {
-        hash = (hash ^ u64::from(byte)).wrapping_mul(PRIME);
+    (score(hash_seed(name, candidate.id()), key), name.clone())
+}
+
+/// Internal: returns the part of an instance's scores that does not depend on the key.
+#[doc(hidden)]
+pub fn instance_seed(member: &NodeName, service: &Service) -> u64 {
+    hash_seed(member, distinct_id(service))
+}
+
+/// Returns the id of a service, or nothing if it is the default.
+fn distinct_id(service: &Service) -> &str {
+    if service.id == service.name { "" } else { &service.id }
+}
+
+fn hash_seed(member: &NodeName, id: &str) -> u64 {
+    const OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
+    let mut hash = fnv(OFFSET, member.as_str().as_bytes());
+    if !id.is_empty() {
+        hash = fnv(fnv(hash, b" "), id.as_bytes());
     }
-    (mix(hash), name.clone())
+    fnv(hash, &[0])
+}
+
+/// Internal: returns the score of a key for the candidate with this [`instance_seed`].
+#[doc(hidden)]
+pub fn score(hash_seed: u64, key: &[u8]) -> u64 {
+    mix(fnv(hash_seed, key))
+}
+
+/// Continues an FNV-1a hash.
+fn fnv(mut hash: u64, bytes: &[u8]) -> u64 {
+    const PRIME: u64 = 0x0000_0100_0000_01b3;
+    for byte in bytes {
+        hash = (hash ^ u64::from(*byte)).wrapping_mul(PRIME);
+    }
+    hash
 }
 
 /// The finalizer of SplitMix64: FNV mixes the last bytes only into the low bits.

@@ -135,7 +135,7 @@ impl Quota {
                 if self.owners.owns(key) {
                     return Ok(self.count_here(verb, key));
                 }
-                let owner = self.other_owner(key).context("this instance has no majority")?;
+                let owner = self.other_owner(key).context("the key has no owner at the moment")?;
                 call(owner, &format!("HERE {verb} {key}")).await
             }
             // Instances may disagree on the owner, so a request is forwarded only once.

@@ -42,7 +42,7 @@ pub(crate) async fn run(
     mut say: impl FnMut(String),
 ) -> anyhow::Result<()> {
     let mut end = pin!(end);
-    let mut owners = cluster.own_keys(Service::new(SERVICE, PORT), MAX_INSTANCES).await?;
+    let owners = cluster.own_keys(Service::new(SERVICE, PORT), MAX_INSTANCES).await?;
     let mut owned = BTreeSet::new();
     loop {
         tokio::select! {

@@ -1,7 +1,8 @@
-//! A singleton job that runs on one of three nodes. [`Cluster::lead`] elects the node, and the
-//! store uses a fencing token to reject a leader that was replaced while it was suspended.
+//! A singleton job that runs on one of three nodes. [`Cluster::candidacy`] elects the node, and the
+//! store uses the term as a fencing token to reject a leader that was replaced while it was
+//! suspended.
 //!
-//! Run it in three terminals, and suspend the leader with Ctrl-Z for twenty seconds. Another node
+//! Run it in three terminals, and suspend the leader with Ctrl-Z for five seconds. Another node
 //! takes over. When the old leader resumes, it notices that it has lost its majority, or else the
 //! store rejects its token.
 //!
@@ -54,18 +55,11 @@ impl Store {
         result
     }
 
-    /// Gives a new leader a token that is higher than all before it.
-    fn issue_token(&mut self) -> anyhow::Result<u64> {
-        self.locked(|[token, _]| {
-            *token += 1;
-            Ok(*token)
-        })
-    }
-
-    /// Does one piece of work, unless a newer leader has a token.
+    /// Does one piece of work, unless a newer leader has written.
     fn work(&mut self, token: u64) -> anyhow::Result<u64> {
         self.locked(|[highest, done]| {
-            ensure!(token == *highest, "token {token} is outdated: the store has issued {highest}");
+            ensure!(token >= *highest, "token {token} is outdated: the store has seen {highest}");
+            *highest = token;
             *done += 1;
             Ok(*done)
         })
@@ -110,9 +104,10 @@ async fn work(
     say: &mut impl FnMut(String),
 ) -> anyhow::Result<()> {
     let name = cluster.name();
+    let candidacy = cluster.candidacy("job", MAX_CANDIDATES).await?;
     loop {
-        let leader = cluster.lead("job", MAX_CANDIDATES).await?;
-        let token = store.issue_token()?;
+        let leader = candidacy.elected().await?;
+        let token = leader.term().get();
         let why = loop {
             if !leader.is_held() {
                 break "it is not the leader any more".to_owned();

@@ -73,10 +73,11 @@ pub mod keys;
 pub mod status;
 
 pub use chisme_proto::{
-    Cookie, CookieError, DEFAULT_PORT, Detector, DownCause, DownReason, Encryption, Endpoints,
-    IpNet, MAX_RECORD_BYTES, MemberState, Message, NameError, NameKind, NodeName, NodeState,
-    NotReady, Preset, PublishError, Reachability, Received, Record, RecordError, Service,
-    ServiceStatus, Session, UnknownName,
+    CandidacyError, Cookie, CookieError, DEFAULT_PORT, Detector, DownCause, DownReason, Encryption,
+    Endpoints, IpNet, MAX_CANDIDACIES, MAX_PARTICIPANTS, MAX_RECORD_BYTES, MemberState, Message,
+    NameError, NameKind, NodeName, NodeState, NotReady, Preset, PublishError, QuorumConflict,
+    Reachability, Received, Record, RecordError, Service, ServiceStatus, Session, Subject, Term,
+    UnknownName,
 };
 #[cfg(feature = "serde")]
 pub use chisme_view::json;
@@ -91,12 +92,16 @@ pub use cluster::services::{ServiceChange, ServiceWatch};
 #[cfg(feature = "tower")]
 pub use cluster::tower_discover::Discovery;
 pub use cluster::waiting::WaitError;
-pub use coordination::bound::{BoundConflict, CoordinationError, MAX_PARTICIPANTS};
-pub use coordination::leader::{Job, Leader};
+pub use coordination::jobs::Job;
+pub use coordination::leader::{Candidacy, Leader};
 pub use coordination::owners::Owners;
+pub use coordination::quorum::{CoordinationError, Quorum};
 /// Internal: used by the `chisme` binary.
 #[doc(hidden)]
 pub use net::address_watch::AddressWatch;
+/// Internal: used by the `chisme` binary.
+#[doc(hidden)]
+pub use system::os::uptime;
 pub use system::signals::shutdown_signal;
 /// Internal: used by the `chisme` binary.
 #[doc(hidden)]

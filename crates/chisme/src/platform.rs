@@ -37,6 +37,10 @@ pub(crate) trait Platform: Debug + Send + Sync {
     /// Returns the monotonic time, which the timers of the node's runtime follow.
     fn now(&self) -> Instant;
 
+    /// Returns the time since an arbitrary start. Unlike [`now`](Self::now), it includes the time
+    /// in which the host was suspended, so that a lease expires meanwhile.
+    fn uptime(&self) -> Duration;
+
     /// Returns the time of day. It may jump.
     fn time_of_day(&self) -> SystemTime;
 
@@ -99,6 +103,10 @@ impl Platform for OperatingSystem {
 
     fn now(&self) -> Instant {
         Instant::now()
+    }
+
+    fn uptime(&self) -> Duration {
+        crate::system::os::uptime()
     }
 
     fn time_of_day(&self) -> SystemTime {

@@ -10,11 +10,12 @@ use chisme_proto::Kind;
 use crate::detector::member_id;
 use crate::{Secrets, any_member, name, name_hash, pick, session};
 
-const GOLDEN_FILES: [&str; 4] = [
+const GOLDEN_FILES: [&str; 5] = [
     include_str!("../../../crates/chisme-proto/src/wire/tests/golden.txt"),
     include_str!("../../../crates/chisme-proto/src/wire/tests/golden_detector.txt"),
     include_str!("../../../crates/chisme-proto/src/wire/tests/golden_transfer.txt"),
     include_str!("../../../crates/chisme-proto/src/wire/tests/golden_sync.txt"),
+    include_str!("../../../crates/chisme-proto/src/wire/tests/golden_lease.txt"),
 ];
 
 // Values in the golden vectors that a node accepts only if they match its own state.

@@ -5,7 +5,7 @@ use arbitrary::Unstructured;
 use super::*;
 
 /// The number of random inputs. `CHISME_FUZZ_INPUTS` sets another one.
-const INPUTS: u32 = 150;
+const INPUTS: u32 = 200;
 
 /// Returns the steps of a pseudo-random input.
 fn random_steps(seed: u32) -> Vec<Step> {

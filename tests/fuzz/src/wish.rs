@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use arbitrary::Arbitrary;
 use chisme_proto::{
-    ClusterName, Command, Encryption, Endpoints, KeyChange, KeyRing, RecordEdit, RequestId,
-    Service, ServiceStatus, Sibling, StretchedCookie,
+    CandidacyCommand, CandidacyId, ClusterName, Command, Encryption, Endpoints, Goal, KeyChange,
+    KeyRing, LeaseTime, RecordEdit, RequestId, Service, ServiceStatus, Sibling, StretchedCookie,
 };
 
 use crate::{NAMES, a_cookie, addr, contact, identity, name, pick};
@@ -49,7 +49,9 @@ pub enum Wish {
     /// Add a member without a handshake.
     Assume(u8),
     /// Accept another cookie.
-    AcceptKey(u8),
+    SetAccepted(u8),
+    /// Take part in the election or the sharding of the golden vectors: which one, and how.
+    Candidacy(bool, u8),
 }
 
 impl Wish {
@@ -69,7 +71,7 @@ impl Wish {
                 Command::SetSiblings(vec![Sibling { name: name(number % NAMES), port: 4748 }])
             }
             Self::SetKeys(cookie) => Command::SetKeys(key_ring(cookie)),
-            Self::AcceptKey(cookie) => Command::AcceptKey(key_ring(cookie)),
+            Self::SetAccepted(cookie) => Command::SetAccepted(vec![stretched(cookie)]),
             Self::Saved(cookie) => Command::SetSaved(key_ring(cookie).id()),
             Self::Edit(how, which, len) => {
                 Command::EditRecord { request, edit: record_edit(how, which, len) }
@@ -81,6 +83,9 @@ impl Wish {
             Self::Move(number) => {
                 let addr = addr(number % NAMES);
                 Command::SetAddresses { endpoints: Endpoints::one(addr), all: vec![addr.ip()] }
+            }
+            Self::Candidacy(is_job, how) => {
+                Command::Candidacy(CandidacyId(is_job.into()), candidacy_command(is_job, how))
             }
             Self::Assume(number) => Command::Assume(vec![identity(number % NAMES)]),
         }
@@ -109,6 +114,21 @@ fn key_change(how: u8, cookie: u8) -> KeyChange {
         3 => KeyChange::Revoke(key),
         4 => KeyChange::Share(key),
         _ => KeyChange::Only(key),
+    }
+}
+
+fn candidacy_command(is_job: bool, how: u8) -> CandidacyCommand {
+    let goal = if is_job {
+        Goal::Lead("job".to_owned())
+    } else {
+        Goal::OwnKeys { service: "carts".to_owned(), instance: "k0".to_owned(), hash_seed: 0 }
+    };
+    match how % 8 {
+        0 => CandidacyCommand::Withdraw,
+        bound @ 1..=3 => {
+            CandidacyCommand::Begin { goal, bound: bound.into(), lease: LeaseTime::MIN }
+        }
+        _ => CandidacyCommand::Campaign,
     }
 }
 

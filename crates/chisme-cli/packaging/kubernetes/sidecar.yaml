@@ -53,6 +53,7 @@ spec:
             # Pod addresses are reused. A unique cluster name keeps this cluster from merging with another.
             - { name: CHISME_CLUSTER, value: "billing.$(POD_NAMESPACE)" }
             - { name: CHISME_COOKIE_FILE, value: /etc/chisme-cookie/cookie }
+            - { name: CHISME_ENCRYPT, value: "true" }
             # A pod that cannot join stays unready, so a rollout stops instead of splitting the cluster.
             - { name: CHISME_REQUIRE_SEEDS, value: "true" }
             - { name: CHISME_CONNECT, value: "billing-cluster" }

@@ -1,163 +1,263 @@
-//! Runs leader election candidacies on behalf of client programs, as long as they renew their leases.
+//! Holds candidacies in leader elections for client programs, as long as the programs renew them.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
 
-use chisme::{ChangeError, Cluster, CoordinationError, Leader, RecordError};
+use chisme::{
+    Candidacy, CandidacyError, ChangeError, Cluster, CoordinationError, Leader, Quorum, Stopped,
+};
+use chisme_proto::LeaseTime;
 use parking_lot::Mutex;
-use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 
-use crate::api::leaders::{CANDIDACY_TTL, Role};
-
-/// The maximum number of jobs that one agent is a candidate for.
-const MAX_CANDIDACIES: usize = 64;
+use super::desired::check::Health;
+use crate::api::leaders::{CandidacyRequest, Role, millis};
 
 pub(crate) struct Candidacies {
     cluster: Cluster,
     state: Mutex<State>,
-    /// Where elections run, whichever thread starts them.
-    runtime: Handle,
 }
 
 #[derive(Default)]
 struct State {
-    by_job: BTreeMap<String, Candidacy>,
+    /// The node limits their number.
+    by_job: BTreeMap<String, Client>,
     is_closed: bool,
-    /// Each candidacy has a receiver, so this is closed when all have ended.
+    /// Each client has a receiver, so this is closed when all are gone.
     open: watch::Sender<()>,
 }
 
-/// Dropping it resigns.
-struct Candidacy {
+/// The program that is a candidate for a job. Dropping it gives the votes back, so the program's
+/// work or the node must have stopped by then.
+struct Client {
     owner: String,
+    quorum: Quorum,
+    lease: LeaseTime,
+    /// By then the program has stopped its work, unless it renews.
     expiry: Instant,
-    outcome: Arc<OnceLock<Result<Leader, CoordinationError>>>,
-    tasks: JoinSet<()>,
+    term: Option<CurrentTerm>,
+    candidacy: Arc<Candidacy>,
+    _expiry_task: JoinSet<()>,
     _open: watch::Receiver<()>,
+}
+
+/// A term from which the program has not resigned. It may have ended.
+struct CurrentTerm {
+    leader: Leader,
+    health: ServiceHealth,
+}
+
+/// The health of the program's service during one term.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ServiceHealth {
+    /// The failure is from before this term, when the program did not run.
+    StillFailing,
+    /// The checks pass, or have not passed for the first time yet.
+    NotFailing,
+    HasFailed,
 }
 
 /// Why a program is no candidate.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum CandidacyError {
+pub(crate) enum RenewError {
     #[error("another program on this agent is already a candidate for {0}")]
     Held(String),
-    #[error("an agent can be a candidate for at most {MAX_CANDIDACIES} jobs")]
-    TooMany,
+    #[error("max_candidates and lease cannot change during a candidacy: end the candidacy first")]
+    Changed,
     #[error("the agent is leaving its cluster")]
     Closed,
     #[error(transparent)]
     Election(#[from] CoordinationError),
 }
 
-impl CandidacyError {
-    /// Returns whether the same request may succeed later. The last candidacy may still be ending, for example.
+impl RenewError {
+    /// Returns whether the same request may succeed later. The last candidacy may still be ending,
+    /// for example.
     pub(crate) const fn is_temporary(&self) -> bool {
-        use ChangeError::{Record, Stopped};
+        use CandidacyError::{AlreadyCandidate, Leaving};
         matches!(
             self,
             Self::Closed
-                | Self::Election(CoordinationError::Change(
-                    Stopped(_) | Record(RecordError::AlreadyRegistered(_))
-                ))
+                | Self::Election(
+                    CoordinationError::Change(ChangeError::Stopped(_))
+                        | CoordinationError::Candidacy(AlreadyCandidate(_) | Leaving)
+                )
         )
     }
 }
 
 impl Candidacies {
-    /// Returns an empty set. Its elections run on the current runtime.
     pub(crate) fn new(cluster: Cluster) -> Arc<Self> {
-        Arc::new(Self { cluster, state: Mutex::default(), runtime: Handle::current() })
+        Arc::new(Self { cluster, state: Mutex::default() })
     }
 
-    /// Begins the candidacy of a program, or renews its lease.
-    pub(crate) fn renew(
+    /// Begins or renews the candidacy of a program. `service` is the health of its service.
+    ///
+    /// The node campaigns only while this call waits, so it stops soon after the program hangs.
+    pub(crate) async fn renew(
         self: &Arc<Self>,
         job: &str,
-        max_candidates: usize,
         owner: &str,
-    ) -> Result<Role, CandidacyError> {
-        let mut state = self.state.lock();
-        if state.is_closed {
-            return Err(CandidacyError::Closed);
+        request: &CandidacyRequest,
+        service: Option<Health>,
+    ) -> Result<Role, RenewError> {
+        let length = request.lease.unwrap_or(LeaseTime::DEFAULT.length());
+        let lease = LeaseTime::new(length).ok_or(CoordinationError::Lease(length))?;
+        let quorum = Quorum::new(request.max_candidates).lease(length);
+        if self.state.lock().client(job, owner)?.is_none() {
+            self.begin(job, owner, quorum, lease).await?;
         }
-        let Some(candidacy) = state.by_job.get_mut(job) else {
-            if state.by_job.len() >= MAX_CANDIDACIES {
-                return Err(CandidacyError::TooMany);
+        let (candidacy, wait) = {
+            let mut state = self.state.lock();
+            let Some(client) = state.client(job, owner)? else { return Ok(Role::Waiting) };
+            if client.quorum != quorum {
+                return Err(RenewError::Changed);
             }
-            let candidacy = self.begin(job, max_candidates, owner, state.open.subscribe());
-            state.by_job.insert(job.to_owned(), candidacy);
+            let role = client.renew(service);
+            if role != Role::Waiting {
+                return Ok(role);
+            }
+            (Arc::clone(&client.candidacy), client.lease.command_interval())
+        };
+        let Ok(elected) = timeout(wait, candidacy.elected()).await else {
             return Ok(Role::Waiting);
         };
-        if candidacy.owner != owner {
-            return Err(CandidacyError::Held(job.to_owned()));
-        }
-        candidacy.expiry = Instant::now() + CANDIDACY_TTL;
-        match candidacy.outcome.get() {
-            None => Ok(Role::Waiting),
-            Some(Ok(leader)) if leader.is_held() => Ok(Role::Leading),
-            Some(Ok(_)) => Ok(Role::Deposed),
-            Some(Err(error)) => {
-                let error = error.clone();
-                state.by_job.remove(job);
-                Err(error.into())
-            }
-        }
+        let leader = elected.map_err(|Stopped| RenewError::Closed)?;
+        let mut state = self.state.lock();
+        // The program may have resigned meanwhile.
+        let Some(client) = state.client(job, owner)? else { return Ok(Role::Waiting) };
+        client.term = Some(CurrentTerm { leader, health: ServiceHealth::StillFailing });
+        Ok(client.renew(service))
     }
 
-    /// Ends the candidacy of a program, if it has one. The next candidate takes over at once.
-    pub(crate) async fn resign(&self, job: &str, owner: &str) {
-        let removed = {
-            let by_job = &mut self.state.lock().by_job;
-            let is_owner = by_job.get(job).is_some_and(|known| known.owner == owner);
-            if is_owner { by_job.remove(job) } else { None }
+    async fn begin(
+        self: &Arc<Self>,
+        job: &str,
+        owner: &str,
+        quorum: Quorum,
+        lease: LeaseTime,
+    ) -> Result<(), RenewError> {
+        let candidacy = Arc::new(self.cluster.candidacy(job, quorum).await?);
+
+        let mut state = self.state.lock();
+        if state.is_closed {
+            return Err(RenewError::Closed);
+        }
+        let expiry = Instant::now() + idle_timeout(lease);
+        let mut expiry_task = JoinSet::new();
+        expiry_task.spawn(expire(Arc::downgrade(self), job.to_owned(), expiry));
+        let client = Client {
+            owner: owner.to_owned(),
+            quorum,
+            lease,
+            expiry,
+            term: None,
+            candidacy,
+            _expiry_task: expiry_task,
+            _open: state.open.subscribe(),
         };
-        if let Some(mut candidacy) = removed {
-            // Then the program can begin its next candidacy at once.
-            candidacy.tasks.shutdown().await;
+        state.by_job.insert(job.to_owned(), client);
+        Ok(())
+    }
+
+    /// Ends one term of a program, or its whole candidacy if `term` is `None`. Another candidate
+    /// takes over at once.
+    pub(crate) fn resign(&self, job: &str, owner: &str, term: Option<u64>) {
+        let mut state = self.state.lock();
+        let is_closed = state.is_closed;
+        let Some(client) = state.by_job.get_mut(job) else { return };
+        if client.owner != owner {
+            return;
+        }
+        client.term.take_if(|current| Some(current.leader.term().get()) == term);
+        if term.is_none() || (is_closed && client.term.is_none()) {
+            state.by_job.remove(job);
         }
     }
 
-    /// Leaves the cluster once the programs that lead have stopped. Successors begin as soon as they hear of the leave.
+    /// Leaves the cluster once the programs that lead have stopped. A successor waits only briefly
+    /// after a leave.
     pub(crate) async fn close_and_leave(&self) {
         let open = {
             let mut state = self.state.lock();
             state.is_closed = true;
-            state.by_job.retain(|_, candidacy| candidacy.outcome.get().is_some());
+            state.by_job.retain(|_, client| client.term.is_some());
             state.open.clone()
         };
         open.closed().await;
         self.cluster.leave().await;
     }
+}
 
-    fn begin(
-        self: &Arc<Self>,
-        job: &str,
-        max_candidates: usize,
-        owner: &str,
-        open: watch::Receiver<()>,
-    ) -> Candidacy {
-        let outcome = Arc::new(OnceLock::new());
-        let expiry = Instant::now() + CANDIDACY_TTL;
-        let mut tasks = JoinSet::new();
-        let (cluster, name, slot) = (self.cluster.clone(), job.to_owned(), Arc::clone(&outcome));
-        let election = async move { _ = slot.set(cluster.lead(&name, max_candidates).await) };
-        tasks.spawn_on(election, &self.runtime);
-        tasks.spawn_on(expire(Arc::downgrade(self), job.to_owned(), expiry), &self.runtime);
-        Candidacy { owner: owner.to_owned(), expiry, outcome, tasks, _open: open }
+impl State {
+    /// Returns the candidacy that `owner` may renew, if it has begun.
+    fn client(&mut self, job: &str, owner: &str) -> Result<Option<&mut Client>, RenewError> {
+        if self.is_closed {
+            return Err(RenewError::Closed);
+        }
+        match self.by_job.get_mut(job) {
+            Some(client) if client.owner != owner => Err(RenewError::Held(job.to_owned())),
+            client => Ok(client),
+        }
     }
 }
 
-/// Ends a candidacy when its lease has expired.
+impl Client {
+    /// Returns the program's role, and keeps its candidacy for as long as the answer lets it work.
+    fn renew(&mut self, service: Option<Health>) -> Role {
+        self.keep_for(idle_timeout(self.lease));
+        let Some(current) = &mut self.term else { return Role::Waiting };
+        current.health = current.health.after(service);
+        let term = current.leader.term().get();
+        let time_left = current.leader.time_left();
+        let stop_time = current.leader.stop_time();
+        let has_failed = current.health == ServiceHealth::HasFailed;
+        self.keep_for(time_left + stop_time);
+        if time_left.is_zero() {
+            return Role::Deposed { term, reason: "this node cannot reach a majority".to_owned() };
+        }
+        if has_failed {
+            return Role::Deposed { term, reason: "the health check has failed".to_owned() };
+        }
+        Role::Leading { term, time_left_ms: millis(time_left), stop_time_ms: millis(stop_time) }
+    }
+
+    fn keep_for(&mut self, time: Duration) {
+        self.expiry = self.expiry.max(Instant::now() + time);
+    }
+}
+
+impl ServiceHealth {
+    const fn after(self, health: Option<Health>) -> Self {
+        match (self, health) {
+            (Self::HasFailed, _) | (Self::NotFailing, Some(Health::Critical)) => Self::HasFailed,
+            (Self::StillFailing, Some(Health::Critical)) => Self::StillFailing,
+            _ => Self::NotFailing,
+        }
+    }
+}
+
+/// Returns how long a program without a term stays a candidate after its last request. A long lease
+/// does not stretch this time, because a restarted program has to wait for it.
+fn idle_timeout(lease: LeaseTime) -> Duration {
+    lease.min(LeaseTime::DEFAULT).length()
+}
+
+/// Ends a candidacy that its program has stopped renewing.
 async fn expire(candidacies: Weak<Candidacies>, job: String, mut expiry: Instant) {
     loop {
         sleep_until(expiry).await;
         let Some(candidacies) = candidacies.upgrade() else { return };
         let by_job = &mut candidacies.state.lock().by_job;
-        let Some(candidacy) = by_job.get(&job) else { return };
-        expiry = candidacy.expiry;
+        let Some(client) = by_job.get_mut(&job) else { return };
+        if expiry.elapsed() > client.lease.command_interval() {
+            // The agent itself was paused, so the program's requests may be waiting unread.
+            client.keep_for(idle_timeout(client.lease));
+        }
+        expiry = client.expiry;
         if expiry <= Instant::now() {
             tracing::warn!("the lease of the candidate for {job} has expired: resigning");
             by_job.remove(&job);

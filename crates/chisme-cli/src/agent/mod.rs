@@ -8,21 +8,25 @@
 //! | SIGHUP, and cookie files that change | `reload` |
 //! | the services of the cluster, for DNS and the API | `catalog` |
 //! | leader election for client programs | `candidacies` |
-//! | key rotation through cookie files | `cookie_change` |
+//! | key rotation through cookie files | `cookies`, `cookie_watcher` |
+//! | the tokens that allow writes | `token_file` |
 //! | event and message streams | `event_log`, `member_diff`, `message_log` |
-//! | monitoring | `notices`, `metrics` |
+//! | monitoring | `notices`, `refusals`, `metrics` |
 
 pub(crate) mod candidacies;
 pub(crate) mod catalog;
 pub(crate) mod checks;
-pub(crate) mod cookie_change;
+pub(crate) mod cookie_watcher;
+pub(crate) mod cookies;
 pub(crate) mod desired;
 pub(crate) mod event_log;
 mod member_diff;
 pub(crate) mod message_log;
 pub(crate) mod metrics;
 pub(crate) mod notices;
+pub(crate) mod refusals;
 pub(crate) mod registry;
 pub(crate) mod reload;
 pub(crate) mod state;
 pub(crate) mod timeout;
+pub(crate) mod token_file;

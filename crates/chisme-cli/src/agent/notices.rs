@@ -95,7 +95,7 @@ impl Notices {
         }
     }
 
-    fn add_text(&mut self, described: NoticeText, at: SystemTime) {
+    pub(super) fn add_text(&mut self, described: NoticeText, at: SystemTime) {
         let mut count = described.count;
         let mut of_kind = 0;
         let mut oldest = None;
@@ -184,6 +184,10 @@ pub(crate) fn describe(event: &Event) -> Option<NoticeText> {
                 format!("datagrams from {ip} failed authentication ({reason}): {WRONG_KEY_HINT}")
             } else if *reason == Rejection::Unencrypted {
                 format!("datagrams from {ip} were dropped ({reason}): {UNENCRYPTED_HINT}")
+            } else if *reason == Rejection::KeyChangeRefused {
+                format!(
+                    "refused a key change from {ip}, which used an old cookie: if that is no member in an interrupted rotation, the cookie has leaked"
+                )
             } else {
                 format!("datagrams from {ip} were dropped ({reason})")
             };

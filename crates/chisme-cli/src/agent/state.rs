@@ -4,19 +4,21 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use chisme::keys::KeyId;
+use chisme::keys::{KeyId, KeyRole, KeyUse};
 use chisme::{Cluster, MemberState, Stopped};
 use parking_lot::Mutex;
 
 use super::candidacies::Candidacies;
 use super::catalog::Catalog;
+use super::cookies::state::CookieState;
 use super::event_log::EventLog;
 use super::message_log::MessageLog;
 use super::metrics::Metrics;
 use super::notices::{self, Notices};
+use super::refusals::Refusals;
 use super::registry::handle::Registry;
+use super::token_file::TokenFile;
 use crate::api::status::{KeyRow, SeedRow, StatusReport};
-use crate::config::cookie::in_use::Cookies;
 use crate::config::cookie::save::CookieFile;
 use crate::config::settings::Settings;
 
@@ -48,6 +50,12 @@ pub(crate) struct AgentState {
     pub(crate) origins: Mutex<Origins>,
     /// Where the agent saves a new cookie.
     pub(crate) cookie_file: Arc<Mutex<CookieFile>>,
+    /// What is wrong with the cookie files.
+    pub(crate) cookie_problems: Mutex<Vec<String>>,
+    /// Its `--http-token-file`.
+    pub(crate) token_file: Option<TokenFile>,
+    /// The requests and DNS queries that it has refused.
+    pub(crate) refusals: Arc<Refusals>,
 }
 
 /// The origins of settings, as text for the status.
@@ -68,13 +76,14 @@ pub(crate) struct KeyOrigin {
     cookie: String,
     /// Whether a reload has found another cookie there.
     is_replaced: bool,
+    is_weak: bool,
 }
 
 impl Origins {
     /// Returns the origins of the settings and cookies in use. `before` has the origins of the keys before this reload.
     pub(crate) async fn of(
         settings: &Settings,
-        cookies: &Cookies,
+        cookies: &CookieState,
         cluster: &Cluster,
         before: &BTreeMap<KeyId, KeyOrigin>,
     ) -> Self {
@@ -82,12 +91,16 @@ impl Origins {
         let in_use = cluster.status().await.map(|status| status.keys).unwrap_or_default();
         for key in in_use {
             if let Some(origin) = before.get(&key.id) {
-                keys.insert(key.id, KeyOrigin { cookie: origin.cookie.clone(), is_replaced: true });
+                keys.insert(key.id, KeyOrigin { is_replaced: true, ..origin.clone() });
             }
         }
-        for found in cookies.accepted.iter().chain([&cookies.primary]) {
+        for found in cookies.others().chain([&cookies.primary]) {
             let key = cluster.keys().id_of(found.cookie.clone()).await;
-            keys.insert(key, KeyOrigin { cookie: found.origin.clone(), is_replaced: false });
+            let is_weak = found.cookie.is_weak();
+            keys.insert(
+                key,
+                KeyOrigin { cookie: found.origin.clone(), is_replaced: false, is_weak },
+            );
         }
         Self {
             cookie: cookies.primary.origin.clone(),
@@ -96,12 +109,23 @@ impl Origins {
         }
     }
 
+    /// Returns a problem if a replaced weak cookie is still accepted. The agent may have started
+    /// while its file had a placeholder.
+    fn weak_retired_key(&self, keys: &[KeyUse]) -> Option<String> {
+        let mut retired = keys.iter().filter(|key| key.role == KeyRole::Retired);
+        let origin = retired.find_map(|key| self.keys.get(&key.id).filter(|one| one.is_weak))?;
+        Some(format!(
+            "an earlier weak cookie ({}) still lets strangers join: run `chisme keys revoke --others --cookie-file FILE` with the current cookie, or restart this agent",
+            origin.cookie
+        ))
+    }
+
     /// Describes the cookie of a key.
     fn of_key(&self, key: &KeyId) -> String {
         match self.keys.get(key) {
             None => "a cookie received from a member".to_owned(),
-            Some(KeyOrigin { cookie, is_replaced: true }) => format!("an earlier {cookie}"),
-            Some(KeyOrigin { cookie, is_replaced: false }) => cookie.clone(),
+            Some(KeyOrigin { cookie, is_replaced: true, .. }) => format!("an earlier {cookie}"),
+            Some(KeyOrigin { cookie, is_replaced: false, .. }) => cookie.clone(),
         }
     }
 }
@@ -152,14 +176,14 @@ impl AgentState {
             bound: self.cluster.local_addrs().to_vec(),
             advertised: snapshot.local().endpoints.iter().collect(),
             keys: status.keys.iter().map(|key| KeyRow::of(key, &origins.of_key(&key.id))).collect(),
-            cookie: origins.cookie,
+            cookie: origins.cookie.clone(),
             encrypt: status.node.encryption.to_string(),
             health: self.cluster.health(),
             not_ready: self.cluster.readiness().err().map(|why| why.to_string()),
             up: snapshot.live(),
             down,
             left,
-            seeds_from: origins.seeds,
+            seeds_from: origins.seeds.clone(),
             seeds: status.seeds.iter().map(SeedRow::of).collect(),
             unanswered: status.unanswered,
             rejections,
@@ -169,9 +193,16 @@ impl AgentState {
         };
         report.problems = notices::problems(&report);
         report.problems.extend(self.registry.problems());
+        report.problems.extend(self.cookie_problems.lock().clone());
+        report.problems.extend(origins.weak_retired_key(&status.keys));
+        if let Some(file) = &self.token_file {
+            report.problems.extend(file.read().await.problems);
+        }
         let notices = self.notices.lock();
         report.problems.extend(notices.mismatches(SystemTime::now()));
         report.notices = notices.list();
+        report.notices.extend(self.refusals.notices());
+        report.notices.sort_by(|one, other| one.at.cmp(&other.at));
         Ok(report)
     }
 }

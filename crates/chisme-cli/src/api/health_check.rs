@@ -207,6 +207,10 @@ fn without_password(url: &str) -> String {
 
 /// Returns whether a text looks like `HOST:PORT`.
 fn has_port(server: &str) -> bool {
+    // This is a URL, and the result of the check would publish its password.
+    if server.contains(['@', '/']) {
+        return false;
+    }
     match server.rsplit_once(':') {
         Some((host, port)) => !host.is_empty() && port.parse::<NonZeroU16>().is_ok(),
         None => false,

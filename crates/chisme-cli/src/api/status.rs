@@ -49,7 +49,7 @@ pub(crate) struct StatusReport {
     pub(crate) cookie: String,
     /// The `--encrypt` setting: `false`, `true` or `required`.
     pub(crate) encrypt: String,
-    /// The accepted keys, primary key first.
+    /// The accepted keys, primary key first. Empty on the `--http` address.
     pub(crate) keys: Vec<KeyRow>,
     /// The agent's connectivity to the cluster.
     pub(crate) health: Health,
@@ -90,6 +90,9 @@ pub(crate) struct KeyRow {
     pub(crate) key: String,
     /// Where the key's cookie comes from. Does not contain the cookie.
     pub(crate) cookie: String,
+    /// `primary`, `next` (installed by a rotation), `configured` (only accepted) or `retired`. Only
+    /// primary and next keys can change keys.
+    pub(crate) role: String,
     /// Whether this is the primary key, with which the agent sends.
     pub(crate) seals: bool,
     /// Whether the agent also encrypts the datagrams that it sends with this key.
@@ -130,7 +133,7 @@ pub(crate) struct Notice {
     #[cfg_attr(test, schema(format = DateTime))]
     pub(crate) at: String,
     /// The event kind: `refused`, `name_conflict`, `unreached`, `rejected`, `cut_off`,
-    /// `reconnected` or `not_restored`.
+    /// `reconnected`, `not_restored`, `request_refused` or `token_ignored`.
     #[cfg_attr(test, schema(value_type = String))]
     pub(crate) kind: EventKind,
     /// The human-readable text.
@@ -146,6 +149,7 @@ impl KeyRow {
         Self {
             key: key.id.to_string(),
             cookie: origin.to_owned(),
+            role: key.role.to_string(),
             seals: key.seals,
             encrypts: key.encrypts,
             last_used,

@@ -1,57 +1,79 @@
-//! Holds the leader election candidacy of `chisme run --leader`, and renews its lease.
+//! Holds the leader election candidacy of `chisme run --leader` at its agent.
 
+use std::cell::Cell;
 use std::time::Duration;
 
+use chisme::uptime;
+use chisme_proto::LeaseTime;
 use chisme_terminal::UsageError;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{sleep, timeout};
 
 use super::connection::{Client, ClientError, find_agent};
 use super::notice::notice;
-use crate::api::leaders::{CANDIDACY_TTL, Role};
+use crate::api::leaders::{CandidacyRequest, Role};
 use crate::config::flags::Target;
-use crate::process::supervisor::LEADER_KILL_TIMEOUT;
+use crate::process::deadline::Deadline;
 
-const RENEW_INTERVAL: Duration = Duration::from_millis(200);
-
-/// How long the answer `leading` counts. The rest of the lease is for stopping the program, with a margin.
-const ANSWER_LIFETIME: Duration =
-    CANDIDACY_TTL.saturating_sub(LEADER_KILL_TIMEOUT).saturating_sub(RENEW_INTERVAL);
+/// Why a term has ended at its deadline.
+pub(super) const NOT_RENEWED: &str = "the term was not renewed in time, because this node has no majority, or the agent or `chisme run` hung";
 
 pub(super) struct Candidacy<'a> {
     job: &'a str,
-    max_candidates: usize,
+    request: CandidacyRequest,
+    lease: LeaseTime,
+    /// Set once the program was asked to end. Its health check may then fail.
+    is_stopping: &'a Cell<bool>,
     target: Target,
     /// Tells this command from others with the same job.
     owner: String,
     /// The agent that answered last.
     agent: Option<Client>,
-    /// When the last request was sent.
-    renewed: Instant,
+    /// The uptime at which the last request was sent.
+    renewed: Duration,
+}
+
+/// A term in which this command leads.
+#[derive(Clone, Copy)]
+pub(super) struct Term {
+    pub(super) number: u64,
+    pub(super) deadline: Deadline,
 }
 
 impl<'a> Candidacy<'a> {
-    pub(super) fn new(job: &'a str, max_candidates: usize, target: &Target) -> Self {
-        let owner = format!("{:016x}", rand::random::<u64>());
+    pub(super) fn new(
+        job: &'a str,
+        request: CandidacyRequest,
+        is_stopping: &'a Cell<bool>,
+        target: &Target,
+    ) -> Self {
         Self {
             job,
-            max_candidates,
+            lease: request.lease.and_then(LeaseTime::new).unwrap_or(LeaseTime::DEFAULT),
+            request,
+            is_stopping,
             target: target.clone(),
-            owner,
+            owner: format!("{:016x}", rand::random::<u64>()),
             agent: None,
-            renewed: Instant::now(),
+            renewed: Duration::ZERO,
         }
     }
 
     /// Waits until this command leads. If there is no agent, it waits for one.
-    pub(super) async fn elected(&mut self) -> Result<(), UsageError> {
+    pub(super) async fn elected(&mut self) -> Result<Term, UsageError> {
         let mut printed = String::new();
         loop {
             let status = match self.renew().await {
-                Ok(Role::Leading) if self.renewed.elapsed() < RENEW_INTERVAL => return Ok(()),
-                // After a late answer, the next one decides.
-                Ok(Role::Leading | Role::Waiting) => self.waiting(),
-                Ok(Role::Deposed) => {
-                    self.resign().await;
+                Ok(Role::Leading { term, time_left_ms, stop_time_ms }) => {
+                    let deadline = self.deadline(time_left_ms, stop_time_ms);
+                    if deadline.time_left() > self.lease.command_interval() {
+                        return Ok(Term { number: term, deadline });
+                    }
+                    // After a late answer, the next one decides.
+                    self.waiting()
+                }
+                Ok(Role::Waiting) => self.waiting(),
+                Ok(Role::Deposed { term, .. }) => {
+                    self.resign(Some(term)).await;
                     self.waiting()
                 }
                 Err(error) => match error.downcast_ref() {
@@ -63,7 +85,9 @@ impl<'a> Candidacy<'a> {
                 notice(&status);
                 printed = status;
             }
-            sleep(RENEW_INTERVAL).await;
+            // The agent holds the request of a waiting candidate for this long, so usually no time
+            // is left.
+            self.wait_for_next_request().await;
         }
     }
 
@@ -71,29 +95,51 @@ impl<'a> Candidacy<'a> {
         format!("waiting to lead {}: `chisme leaders` shows the candidates", self.job)
     }
 
-    /// Renews the lease while this command leads. Returns why it no longer does.
-    pub(super) async fn deposed(&mut self) -> String {
+    /// Renews a term, and passes each new deadline to `extend`. Returns why the term has ended.
+    pub(super) async fn deposed(&mut self, term: &mut Term, extend: impl Fn(Deadline)) -> String {
         loop {
-            let deadline = self.renewed + ANSWER_LIFETIME;
-            sleep(RENEW_INTERVAL).await;
-            match timeout_at(deadline, self.renew()).await {
-                Ok(Ok(Role::Leading)) => {}
-                Ok(Ok(Role::Deposed)) => return "this node cannot reach a majority".to_owned(),
-                Ok(Ok(Role::Waiting)) => return "the agent has ended the candidacy".to_owned(),
-                Ok(Err(error)) => return format!("{error:#}"),
-                Err(_) => return "the agent is not responding".to_owned(),
+            self.wait_for_next_request().await;
+            let Ok(answer) = timeout(term.deadline.time_left(), self.renew()).await else {
+                return NOT_RENEWED.to_owned();
+            };
+            match answer {
+                Ok(Role::Leading { term: number, time_left_ms, stop_time_ms })
+                    if number == term.number =>
+                {
+                    term.deadline = self.deadline(time_left_ms, stop_time_ms);
+                    extend(term.deadline);
+                }
+                Ok(Role::Deposed { reason, .. }) => return reason,
+                Ok(_) => return "the agent has ended the term".to_owned(),
+                Err(error) => return format!("{error:#}"),
             }
         }
     }
 
-    /// Lets the next candidate take over. If that fails, the lease expires.
-    pub(super) async fn resign(&self) {
+    /// Lets another candidate take over. With `None`, the candidacy ends too. If the request fails,
+    /// the lease expires.
+    pub(super) async fn resign(&self, term: Option<u64>) {
         if let Some(agent) = &self.agent {
-            _ = timeout(CANDIDACY_TTL, agent.resign(self.job, &self.owner)).await;
+            let wait = self.lease.min(LeaseTime::DEFAULT).length();
+            _ = timeout(wait, agent.resign(self.job, &self.owner, term)).await;
         }
     }
 
+    /// Returns the deadline that the answer to the last request sets.
+    fn deadline(&self, time_left_ms: u64, stop_time_ms: u64) -> Deadline {
+        let stop_time = Duration::from_millis(stop_time_ms);
+        // The program gets the whole stop time, so its term ends early by the time that killing it
+        // may take.
+        let time_left = Duration::from_millis(time_left_ms).saturating_sub(stop_time / 5);
+        Deadline { term_ends: self.renewed + time_left, stop_time }
+    }
+
+    async fn wait_for_next_request(&self) {
+        sleep((self.renewed + self.lease.command_interval()).saturating_sub(uptime())).await;
+    }
+
     async fn renew(&mut self) -> anyhow::Result<Role> {
+        self.renewed = uptime();
         let agent = match self.agent.clone() {
             Some(agent) => agent,
             None => {
@@ -103,8 +149,10 @@ impl<'a> Candidacy<'a> {
                 self.agent.insert(agent).clone()
             }
         };
-        self.renewed = Instant::now();
-        let role = agent.renew_candidacy(self.job, self.max_candidates, &self.owner).await;
+        if self.is_stopping.get() {
+            self.request.service = None;
+        }
+        let role = agent.renew_candidacy(self.job, &self.owner, &self.request).await;
         if matches!(role, Err(ClientError::NoAgent { .. })) {
             // Its socket may have moved.
             self.agent = None;

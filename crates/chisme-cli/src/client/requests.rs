@@ -78,15 +78,24 @@ impl Client {
     pub(crate) async fn renew_candidacy(
         &self,
         job: &str,
-        max_candidates: usize,
         owner: &str,
+        request: &CandidacyRequest,
     ) -> Result<Role, ClientError> {
-        self.call(Method::PUT, &job_path(job, owner), &CandidacyRequest { max_candidates }).await
+        self.call(Method::PUT, &job_path(job, owner), request).await
     }
 
-    /// Ends a candidacy.
-    pub(crate) async fn resign(&self, job: &str, owner: &str) -> Result<(), ClientError> {
-        self.call(Method::DELETE, &job_path(job, owner), &()).await
+    /// Ends one term, or the whole candidacy.
+    pub(crate) async fn resign(
+        &self,
+        job: &str,
+        owner: &str,
+        term: Option<u64>,
+    ) -> Result<(), ClientError> {
+        let mut path = job_path(job, owner);
+        if let Some(term) = term {
+            path += &format!("&term={term}");
+        }
+        self.call(Method::DELETE, &path, &()).await
     }
 
     /// Returns the tags of the agent's node.

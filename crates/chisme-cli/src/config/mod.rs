@@ -10,3 +10,4 @@ pub(crate) mod host_address;
 mod node_name;
 pub(crate) mod secret_variables;
 pub(crate) mod settings;
+pub(crate) mod tokens;

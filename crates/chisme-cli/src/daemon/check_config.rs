@@ -11,6 +11,7 @@ use crate::agent::registry::restore::configuration;
 use crate::config::cookie::in_use::Cookies;
 use crate::config::flags;
 use crate::config::settings::Settings;
+use crate::config::tokens::Tokens;
 
 /// Checks the settings of an agent, and shows them with their origins.
 pub(crate) fn check(words: &[OsString]) -> anyhow::Result<ExitCode> {
@@ -35,7 +36,11 @@ pub(crate) fn check(words: &[OsString]) -> anyhow::Result<ExitCode> {
         table.add_row([key.into(), value.into(), origin.into()]);
     }
     out(&format!("{}\n", table.render()))?;
-    for warning in cookies.warnings() {
+    let mut warnings = cookies.warnings();
+    if let Some(path) = &settings.args.http_token_file {
+        warnings.extend(Tokens::read(path).problems);
+    }
+    for warning in warnings {
         complain(&format!("warning: {warning}"));
     }
     Ok(ExitCode::SUCCESS)

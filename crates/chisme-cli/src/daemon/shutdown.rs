@@ -56,8 +56,8 @@ pub(super) async fn until_stopped(
                 reason => Err(Ended::Unknown(reason)),
             },
             request = signals.next() => request,
-            cookies = reloader.changed_cookies(&state.cluster) => {
-                reloader.use_cookies(cookies, state).await;
+            event = reloader.next_cookie_event(&state.cluster) => {
+                reloader.handle_cookie_event(event, state).await;
                 continue;
             }
         };

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::Context;
+use chisme::Cluster;
 use chisme::seed::Resolver;
 use parking_lot::Mutex;
 use tokio::net::UnixListener;
@@ -23,16 +24,19 @@ use super::{address_changes, dir_watcher};
 use crate::agent::candidacies::Candidacies;
 use crate::agent::catalog::{Catalog, Retention};
 use crate::agent::checks::tcp::Dialer;
-use crate::agent::cookie_change::FileVersions;
-use crate::agent::desired::record::Detail;
+use crate::agent::cookie_watcher::CookieWatcher;
+use crate::agent::cookies::file_versions::FileVersions;
+use crate::agent::cookies::state::CookieState;
 use crate::agent::event_log::EventLog;
 use crate::agent::message_log::MessageLog;
 use crate::agent::metrics::Metrics;
 use crate::agent::notices::Notices;
+use crate::agent::refusals::Refusals;
 use crate::agent::registry::handle::Registry;
 use crate::agent::registry::restore::{configuration, restore};
 use crate::agent::reload;
 use crate::agent::state::{AgentState, Origins};
+use crate::agent::token_file::TokenFile;
 use crate::config::cookie::in_use::Cookies;
 use crate::config::flags::EventFormat;
 use crate::config::host_address::HostAddress;
@@ -95,7 +99,8 @@ async fn run_node(
 ) -> anyhow::Result<ExitCode> {
     let mut signals = Signals::listen().context("cannot install signal handlers")?;
     let configuration = configuration(&settings)?;
-    cookies.log_origins();
+    let cookie_state = CookieState::new(cookies.primary.clone(), cookies.accepted.clone());
+    cookie_state.log_origins();
     let http = bind_http(&settings)?;
     let dns = dns::Server::bind(&settings).await?;
     let runtime_dir = settings.args.runtime_dir.clone();
@@ -116,7 +121,7 @@ async fn run_node(
     ::metrics::set_global_recorder(metrics.clone())
         .context("cannot install the metrics recorder")?;
     let started = Instant::now();
-    let record = restored.state.record(Detail::Full);
+    let record = restored.state.record();
     let peer_marker = PeerMarker::read(claim.peer_marker_path());
     let cluster = start(&settings, &record, &cookies, &peer_marker, siblings_receiver).await?;
     let retention = retention(&settings, &peer_marker);
@@ -137,7 +142,7 @@ async fn run_node(
         cookie_file: settings.cookie.used_file(),
     };
     claim.publish(node.clone())?;
-    let origins = Origins::of(&settings, &cookies, &cluster, &BTreeMap::new()).await;
+    let origins = Origins::of(&settings, &cookie_state, &cluster, &BTreeMap::new()).await;
     let state = Arc::new(AgentState {
         dns_ttl: settings.args.dns_ttl,
         catalog: Catalog::follow(&cluster, retention),
@@ -152,6 +157,9 @@ async fn run_node(
         notices: Mutex::new(Notices::not_restored(restored.notices, SystemTime::now())),
         origins: Mutex::new(origins),
         cookie_file: Arc::clone(&cookies.file),
+        cookie_problems: Mutex::default(),
+        token_file: open_token_file(&settings).await,
+        refusals: Arc::new(Refusals::new()),
     });
     report_ready(&state, stdout.as_ref());
     let record_events = tokio::spawn(record_events(events, Arc::clone(&state), stdout));
@@ -164,34 +172,27 @@ async fn run_node(
     // The servers
     let (stop, stopping) = watch::channel(false);
     let mut servers = JoinSet::new();
-    let owner_api = Server::new("control", router(Arc::clone(&state), Access::Owner))?;
+    let owner_api = api("control", &state, Access::Owner)?;
     let cookie_file = Arc::clone(&cookies.file);
     let control = ControlSocket { runtime_dir, changes, node, claim, registry, cookie_file };
     let control_listener = UnixListener::from_std(control_listener)?;
     servers.spawn(control.serve(control_listener, owner_api, stopping.clone()));
-    if let Some(Http { listener, runtime }) = http {
-        let addr = listener.local_addr()?;
-        tracing::info!("serving HTTP on http://{addr}");
-        let may_write = settings.args.http_write;
-        let access = Access::Network { may_write, is_local: addr.ip().is_loopback() };
-        let api = Server::new("http", router(Arc::clone(&state), access))?;
-        servers.spawn_on(api.serve(listener, stopping), &runtime);
+    if let Some(http) = http {
+        serve_http(http, &settings, &state, &mut servers, stopping)?;
     }
     if let Some(dns) = dns {
-        dns.start(Arc::clone(&state.catalog))?;
+        dns.start(Arc::clone(&state.catalog), Arc::clone(&state.refusals))?;
     }
     let systemd = tokio::spawn(systemd::notify(state.cluster.clone()));
 
     let (places, bound) = (settings.args.bind.clone(), settings.bind.clone());
-    let mut reloader = reload::Reloader::new(settings, cookies, cookie_versions, dir_changes);
+    let cookie_watcher = CookieWatcher::new(cookie_state, cookie_versions, dir_changes);
+    let mut reloader = reload::Reloader::new(settings, cookie_watcher);
     let ended = tokio::select! {
         ended = until_stopped(&state, &mut signals, &mut reloader) => ended,
         addr = address_changes::wait_for_other_bind(&places, &bound) => Err(Ended::Moved(addr)),
     };
-    if ended.is_ok() {
-        // The task ends when the node has stopped.
-        _ = tokio::time::timeout(LAST_EVENTS_TIMEOUT, record_events).await;
-    }
+    finish_node(&ended, &state.cluster, record_events).await;
     systemd.abort();
     if !matches!(ended, Err(Ended::Forced(_))) {
         // The next agent with this name can start as soon as the control socket is gone.
@@ -201,6 +202,42 @@ async fn run_node(
         servers.join_all().await;
     }
     exit_code(ended, state.cluster.name())
+}
+
+/// Waits for the last events of a node that has ended by itself, or else stops the node.
+async fn finish_node(ended: &Result<(), Ended>, cluster: &Cluster, record_events: impl Future) {
+    if ended.is_ok() {
+        // The task ends when the node has stopped.
+        _ = tokio::time::timeout(LAST_EVENTS_TIMEOUT, record_events).await;
+    } else {
+        // A leader's program may still run. Dropping its candidacy while the node runs would give
+        // its votes back, and let a successor start too early.
+        cluster.stop().await;
+    }
+}
+
+async fn open_token_file(settings: &Settings) -> Option<TokenFile> {
+    Some(TokenFile::open(settings.args.http_token_file.clone()?).await)
+}
+
+fn api(name: &'static str, state: &Arc<AgentState>, access: Access) -> std::io::Result<Server> {
+    Server::new(name, router(Arc::clone(state), access), Arc::clone(&state.refusals))
+}
+
+/// Serves the API on the `--http` address until `stopping` is true.
+fn serve_http(
+    http: Http,
+    settings: &Settings,
+    state: &Arc<AgentState>,
+    servers: &mut JoinSet<()>,
+    stopping: watch::Receiver<bool>,
+) -> std::io::Result<()> {
+    let addr = http.listener.local_addr()?;
+    tracing::info!("serving HTTP on http://{addr}");
+    let may_write = settings.args.http_write;
+    let access = Access::Network { may_write, is_local: addr.ip().is_loopback() };
+    servers.spawn_on(api("http", state, access)?.serve(http.listener, stopping), &http.runtime);
+    Ok(())
 }
 
 fn retention(settings: &Settings, peer_marker: &PeerMarker) -> Retention {

@@ -10,7 +10,9 @@ use super::query::Transport;
 use super::responder::Responder;
 use super::response;
 use crate::agent::catalog::Listing;
+use crate::agent::refusals::Refusals;
 use crate::config::dns_domain::Domain;
+use crate::listener::source::Source;
 
 /// A DNS server that knows a few members.
 pub struct NameServer(Responder);
@@ -38,7 +40,7 @@ impl NameServer {
         members[1].state = MemberState::Suspect;
         let snapshot = Arc::new(Snapshot::new(members.remove(0), members));
         let domain = Domain::parse("x").expect("a domain");
-        Self(Responder::new(&domain, "c", Duration::ZERO, move || {
+        Self(Responder::new(&domain, "c", Duration::ZERO, Arc::new(Refusals::new()), move || {
             Some(Listing { snapshot: Arc::clone(&snapshot), is_complete: true })
         }))
     }
@@ -53,7 +55,7 @@ impl NameServer {
             Message::from_vec(&answer).expect("a valid answer");
         }
         for transport in [Transport::Udp, Transport::Tcp] {
-            let Some(answer) = self.0.answer(message, transport) else { continue };
+            let Some(answer) = self.0.answer(message, transport, Source::Local) else { continue };
             assert!(transport == Transport::Tcp || answer.len() <= 1232);
             let read = Message::from_vec(&answer).expect("a valid answer");
             assert_eq!(read.metadata.message_type, MessageType::Response);

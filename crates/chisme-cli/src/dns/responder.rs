@@ -9,13 +9,16 @@ use parking_lot::Mutex;
 use super::directory::Directory;
 use super::query::{self, Transport};
 use super::response;
-use super::zone::{Answer, Zone};
+use super::zone::{self, Answer, Zone};
 use crate::agent::catalog::Listing;
+use crate::agent::refusals::{Reason, Refusals};
 use crate::config::dns_domain::Domain;
+use crate::listener::source::Source;
 
 /// Answers queries.
 pub(super) struct Responder {
     zone: Zone,
+    refusals: Arc<Refusals>,
     /// Returns what the agent knows now. None while it is joining.
     view: Box<dyn Fn() -> Option<Listing> + Send + Sync>,
     /// The directory of the last query. It is built again if the view has changed since.
@@ -28,18 +31,27 @@ impl Responder {
         domain: &Domain,
         cluster: &str,
         ttl: Duration,
+        refusals: Arc<Refusals>,
         view: impl Fn() -> Option<Listing> + Send + Sync + 'static,
     ) -> Self {
         let zone = Zone::new(domain, cluster, ttl);
-        Self { zone, view: Box::new(view), directory: Mutex::default() }
+        Self { zone, refusals, view: Box::new(view), directory: Mutex::default() }
     }
 
     /// Returns the answer to a message, or none if it deserves none.
-    pub(super) fn answer(&self, message: &[u8], transport: Transport) -> Option<Vec<u8>> {
+    pub(super) fn answer(
+        &self,
+        message: &[u8],
+        transport: Transport,
+        client: Source,
+    ) -> Option<Vec<u8>> {
         let query = match query::read(message) {
             Ok(query) => query,
             Err(refusal) => return refusal,
         };
+        if zone::before(&query.name, &self.zone.domain).is_none() {
+            self.record_foreign_domain(&query.name, client);
+        }
         let limit = query.limit(transport);
         let listing = (self.view)();
         let is_complete = listing.as_ref().is_some_and(|listing| listing.is_complete);
@@ -49,6 +61,24 @@ impl Responder {
             answer = Answer::unknown();
         }
         Some(response::write(&query, &answer, &self.zone, transport))
+    }
+
+    /// Records at most the domain of the name. The status is open to all readers, and a host may send
+    /// all its queries here.
+    fn record_foreign_domain(&self, name: &str, client: Source) {
+        let (domain, advice) = match discovery_domain(name) {
+            Some(domain) => (domain, format!("unless it is started with --dns-domain {domain}")),
+            None => {
+                ("another domain", "and is no recursive resolver (see --dns-domain)".to_owned())
+            }
+        };
+        let why = format!("the agent only answers for {}, {advice}", self.zone.domain);
+        self.refusals.add(
+            Reason::ForeignDomain,
+            client,
+            &format!("a DNS query for {domain}"),
+            &why,
+        );
     }
 
     fn directory(&self, snapshot: Arc<Snapshot>) -> Arc<Directory> {
@@ -62,4 +92,14 @@ impl Responder {
         *last = Some(Arc::clone(&directory));
         directory
     }
+}
+
+/// Returns the domain that a client expects, such as `consul` for `web.service.dc1.consul`. None if
+/// the name is not that of a service or a node.
+fn discovery_domain(name: &str) -> Option<&str> {
+    if zone::before(name, "consul").is_some() {
+        return Some("consul");
+    }
+    let (_, domain) = name.rsplit_once(".service.").or(name.rsplit_once(".node."))?;
+    Some(domain)
 }

@@ -19,11 +19,13 @@ use super::rate_limit::RateLimit;
 use super::responder::Responder;
 use super::response;
 use crate::agent::catalog::Catalog;
+use crate::agent::refusals::Refusals;
 use crate::config::dns_domain::Domain;
 use crate::config::host_address::bind_error;
 use crate::config::settings::Settings;
 use crate::listener::clients::{Client, Clients};
 use crate::listener::socket;
+use crate::listener::source::Source;
 use crate::process::panics;
 
 /// The maximum number of TCP connections.
@@ -59,8 +61,8 @@ pub(super) struct Sockets {
     tcp: TcpListener,
 }
 
-/// Returns the answer to a message, or none if it deserves none.
-type Respond = dyn Fn(&[u8], Transport) -> Option<Vec<u8>> + Send + Sync;
+/// Returns the answer to the message of a client, or none if it deserves none.
+type Respond = dyn Fn(&[u8], Transport, Source) -> Option<Vec<u8>> + Send + Sync;
 
 impl Server {
     /// Opens the address that the settings name. None if they name none.
@@ -81,13 +83,14 @@ impl Server {
     }
 
     /// Answers from what the node knows, until the process ends.
-    pub(crate) fn start(self, catalog: Arc<Catalog>) -> io::Result<()> {
+    pub(crate) fn start(self, catalog: Arc<Catalog>, refusals: Arc<Refusals>) -> io::Result<()> {
         let domain = &self.domain;
         tracing::info!("serving DNS for {domain} on {}", self.sockets.local_addr()?);
         let view = move || catalog.listing().ok();
-        let responder = Responder::new(domain, self.cluster.as_str(), self.ttl, view);
+        let responder = Responder::new(domain, self.cluster.as_str(), self.ttl, refusals, view);
         let _runtime = self.runtime.enter();
-        self.sockets.serve(move |message, transport| responder.answer(message, transport))
+        self.sockets
+            .serve(move |message, transport, client| responder.answer(message, transport, client))
     }
 }
 
@@ -112,7 +115,7 @@ impl Sockets {
     /// Answers all messages by `respond`, until the process ends.
     pub(super) fn serve(
         self,
-        respond: impl Fn(&[u8], Transport) -> Option<Vec<u8>> + Send + Sync + 'static,
+        respond: impl Fn(&[u8], Transport, Source) -> Option<Vec<u8>> + Send + Sync + 'static,
     ) -> io::Result<()> {
         let respond: Arc<Respond> = Arc::new(respond);
         let messages = UdpSocketState::new((&self.udp).into())?;
@@ -143,7 +146,7 @@ impl UdpResponder {
             self.rate_limited.increment(1);
             return response::truncated(query);
         }
-        let answer = (self.respond)(query, Transport::Udp)?;
+        let answer = (self.respond)(query, Transport::Udp, Source::Ip(client))?;
         self.limit.add(client, answer.len());
         Some(answer)
     }
@@ -206,7 +209,8 @@ async fn answer_connection(
         let mut query = vec![0; len];
         timeout(TCP_TIMEOUT, stream.read_exact(&mut query)).await??;
         let respond = Arc::clone(&respond);
-        let answer = client.run(move || respond(&query, Transport::Tcp)).await;
+        let source = client.source();
+        let answer = client.run(move || respond(&query, Transport::Tcp, source)).await;
         let Ok(Some(answer)) = answer else {
             return Err(io::ErrorKind::InvalidData.into());
         };

@@ -43,7 +43,7 @@ impl StaticZone {
         let addr = sockets.local_addr()?;
         let entries: Arc<Mutex<Vec<Entry>>> = Arc::default();
         let published = Arc::clone(&entries);
-        sockets.serve(move |message, transport| {
+        sockets.serve(move |message, transport, _| {
             let entries = published.lock();
             answer(&zone, &entries, message, transport)
         })?;

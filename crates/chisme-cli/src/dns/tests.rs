@@ -14,7 +14,9 @@ use super::query::Transport;
 use super::responder::Responder;
 use super::server::{MAX_CONNECTIONS, Sockets};
 use crate::agent::catalog::Listing;
+use crate::agent::refusals::Refusals;
 use crate::config::dns_domain::Domain;
+use crate::listener::source::Source;
 
 const BILLING: &str = "billing.service.chisme.internal.";
 
@@ -33,7 +35,7 @@ fn responder(ttl: u64, members: Vec<Member>) -> Responder {
     let mut members = members.into_iter();
     let snapshot = Arc::new(Snapshot::new(members.next().expect("this node"), members));
     let ttl = Duration::from_secs(ttl);
-    Responder::new(&Domain::default(), "dc1", ttl, move || {
+    Responder::new(&Domain::default(), "dc1", ttl, Arc::new(Refusals::new()), move || {
         Some(Listing { snapshot: Arc::clone(&snapshot), is_complete: true })
     })
 }
@@ -114,7 +116,9 @@ fn resolve(
     transport: Transport,
     payload: Option<u16>,
 ) -> Message {
-    let answer = responder.answer(&query(queried, kind, payload), transport).expect("an answer");
+    let answer = responder
+        .answer(&query(queried, kind, payload), transport, Source::Local)
+        .expect("an answer");
     let limit = match transport {
         Transport::Udp => payload.unwrap_or(512).min(1232),
         Transport::Tcp => u16::MAX,
@@ -274,9 +278,10 @@ fn truncated_srv_response_has_the_address_of_each_target() {
 fn negative_response_for_a_name_of_many_labels_stays_within_512_bytes() {
     let domain = Domain::parse(&format!("{0}.{0}", "d".repeat(49))).expect("a domain");
     let snapshot = Arc::new(Snapshot::new(crowd(1).remove(0), []));
-    let responder = Responder::new(&domain, "dc1", Duration::ZERO, move || {
-        Some(Listing { snapshot: Arc::clone(&snapshot), is_complete: true })
-    });
+    let responder =
+        Responder::new(&domain, "dc1", Duration::ZERO, Arc::new(Refusals::new()), move || {
+            Some(Listing { snapshot: Arc::clone(&snapshot), is_complete: true })
+        });
     // hickory remembers only the first 64 labels for compression.
     let queried = format!("{}service.{domain}.", "a.".repeat(70));
     let answer = resolve(&responder, &queried, RecordType::A, Transport::Udp, None);
@@ -297,8 +302,9 @@ fn broken_messages_do_no_harm() {
         }
     }
     let responder = responder(0, cluster());
-    let code =
-        |message: &[u8]| responder.answer(message, Transport::Udp).map(|answer| answer[3] & 15);
+    let code = |message: &[u8]| {
+        responder.answer(message, Transport::Udp, Source::Local).map(|answer| answer[3] & 15)
+    };
     assert_eq!(code(&query[..11]), None, "no header");
     assert_eq!(code(&query[..20]), Some(1), "half a query");
     let mut answer = query.clone();
@@ -315,7 +321,7 @@ async fn oldest_connection_makes_room() {
     let addr = sockets.local_addr().expect("bound");
     let responder = responder(0, cluster());
     sockets
-        .serve(move |message, transport| responder.answer(message, transport))
+        .serve(move |message, transport, client| responder.answer(message, transport, client))
         .expect("it starts");
     let query = query(BILLING, RecordType::A, None);
 
@@ -353,7 +359,7 @@ fn panic_costs_only_its_query() {
             let sockets = Sockets::bind(([127, 0, 0, 1], 0).into()).await.expect("a free port");
             let addr = sockets.local_addr().expect("bound");
             // It repeats the second byte, and panics if there is none.
-            sockets.serve(|message, _| Some(vec![message[1]])).expect("it starts");
+            sockets.serve(|message, _, _| Some(vec![message[1]])).expect("it starts");
 
             let udp = UdpSocket::bind("127.0.0.1:0").await.expect("a free port");
             udp.send_to(b"a", addr).await.expect("sent");

@@ -1,13 +1,36 @@
-//! Access control for the HTTP API: read-only addresses, paths restricted to the Unix socket, and requests from web pages.
+//! Access control for the HTTP API: decides which requests the clients of `--http` may send.
+//!
+//! Reads are open, as DNS is. A write needs `--http-write true`, and either a token or, without a
+//! token file, a connection between two loopback addresses.
 
 use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
 
-use axum::extract::Request;
+use axum::Extension;
+use axum::body::Body;
+use axum::extract::{Request, State};
 use axum::http::uri::Authority;
-use axum::http::{HeaderMap, Method, header};
+use axum::http::{HeaderMap, Method, StatusCode, header};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use futures_util::StreamExt;
+
+use super::credentials::Credentials;
+use super::errors::problem;
+use super::server::Connection;
+use crate::agent::refusals::Reason;
+use crate::agent::state::AgentState;
+use crate::agent::token_file::TokenFile;
 
 /// The paths that only the Unix socket has.
 const OWNER_ONLY_PATHS: [&str; 2] = ["/v1/keys", "/v1/block"];
+
+/// The path of message subscriptions. Messages are not discovery data, and may be confidential.
+const MESSAGES_PATH: &str = "/v1/messages/";
+
+/// How often an open subscription checks that its token is still in the token file.
+const TOKEN_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The rights of the clients of a listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,30 +47,137 @@ pub(crate) enum Access {
     },
 }
 
-/// Returns why a client may not send this request, if so.
-pub(super) fn refusal(access: Access, request: &Request) -> Option<&'static str> {
-    let Access::Network { may_write, is_local } = access else { return None };
+/// What a request does, as far as access control is concerned.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Operation {
+    Read,
+    Subscribe,
+    Write,
+    /// Manages keys or injects faults.
+    Administer,
+}
+
+/// Why a request is answered with status 403.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+enum Denied {
+    #[error(
+        "the Host header must be localhost or an IP address: configure your proxy to send Host: localhost"
+    )]
+    ForeignHost,
+    #[error("this is only allowed on the Unix socket")]
+    SocketOnly,
+    #[error(
+        "this address is read-only: use the Unix socket, or start the agent with --http-write true"
+    )]
+    ReadOnly,
+    #[error("write requests from web pages (with an Origin header) are not allowed")]
+    WebPage,
+    #[error(
+        "without a token, writes are only accepted between two loopback addresses: connect to 127.0.0.1, or start the agent with --http-token-file"
+    )]
+    NotLoopback,
+    #[error(
+        "this request needs a token from the agent's --http-token-file: send it as X-Consul-Token, Authorization: Bearer or ?token="
+    )]
+    MissingToken,
+    #[error("the token is not among the valid tokens of the agent's --http-token-file")]
+    WrongToken,
+}
+
+/// The middleware.
+pub(super) async fn authorize(
+    State((agent, access)): State<(Arc<AgentState>, Access)>,
+    Extension(connection): Extension<Connection>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let Access::Network { may_write, is_local } = access else {
+        return respond(request, next).await;
+    };
+    let operation = Operation::of(&request);
+    let credentials = Credentials::of(&request);
+    if agent.token_file.is_none() && !credentials.is_empty() {
+        agent.refusals.note_unchecked_token(connection.source);
+    }
+
     if is_local && !names_this_host(request.headers()) {
-        return Some(
-            "the Host header must be localhost or an IP address: configure your proxy to send Host: localhost",
-        );
+        return Denied::ForeignHost.into_response();
     }
-    if OWNER_ONLY_PATHS.iter().any(|path| request.uri().path().starts_with(path)) {
-        return Some("this is only allowed on the Unix socket");
+    let verdict = match operation {
+        Operation::Read => Ok(()),
+        Operation::Administer => Err(Denied::SocketOnly),
+        Operation::Write if !may_write => Err(Denied::ReadOnly),
+        // A browser sends this header with each request that can change something.
+        Operation::Write if request.headers().contains_key(header::ORIGIN) => Err(Denied::WebPage),
+        Operation::Write | Operation::Subscribe => match &agent.token_file {
+            Some(file) => check_token(file, &credentials).await,
+            None if operation == Operation::Subscribe || connection.is_loopback() => Ok(()),
+            None => Err(Denied::NotLoopback),
+        },
+    };
+    if let Err(denied) = verdict {
+        return denied.into_response();
     }
-    if matches!(*request.method(), Method::GET | Method::HEAD | Method::OPTIONS) {
-        return None;
+
+    let response = respond(request, next).await;
+    if operation == Operation::Subscribe && response.status().is_success() {
+        let revoked = until_revoked(agent, credentials);
+        return response.map(|body| Body::from_stream(body.into_data_stream().take_until(revoked)));
     }
-    if !may_write {
-        return Some(
-            "this address is read-only: use the Unix socket, or start the agent with --http-write true",
-        );
+    response
+}
+
+async fn respond(request: Request, next: Next) -> Response {
+    // Load balancers ask this way whether the agent is there.
+    if request.method() == Method::OPTIONS {
+        return StatusCode::NO_CONTENT.into_response();
     }
-    // A browser sends this header with each request that can change something. No page may control an agent.
-    if request.headers().contains_key(header::ORIGIN) {
-        return Some("write requests from web pages (with an Origin header) are not allowed");
+    next.run(request).await
+}
+
+async fn check_token(file: &TokenFile, credentials: &Credentials) -> Result<(), Denied> {
+    if credentials.is_empty() {
+        return Err(Denied::MissingToken);
     }
-    None
+    if credentials.are_in(&file.read().await) { Ok(()) } else { Err(Denied::WrongToken) }
+}
+
+/// Waits until the token file no longer has the token of a subscription.
+async fn until_revoked(agent: Arc<AgentState>, credentials: Credentials) {
+    let Some(file) = &agent.token_file else { return std::future::pending().await };
+    loop {
+        tokio::time::sleep(TOKEN_CHECK_INTERVAL).await;
+        if check_token(file, &credentials).await.is_err() {
+            return;
+        }
+    }
+}
+
+impl Operation {
+    fn of(request: &Request) -> Self {
+        let path = request.uri().path();
+        if OWNER_ONLY_PATHS.iter().any(|prefix| path.starts_with(prefix)) {
+            return Self::Administer;
+        }
+        match *request.method() {
+            Method::GET | Method::HEAD if path.starts_with(MESSAGES_PATH) => Self::Subscribe,
+            Method::GET | Method::HEAD | Method::OPTIONS => Self::Read,
+            _ => Self::Write,
+        }
+    }
+}
+
+impl IntoResponse for Denied {
+    fn into_response(self) -> Response {
+        let reason = match self {
+            Self::ForeignHost | Self::WebPage => Reason::WebPage,
+            Self::SocketOnly => Reason::SocketOnly,
+            Self::ReadOnly => Reason::ReadOnly,
+            Self::NotLoopback => Reason::NotLoopback,
+            Self::MissingToken | Self::WrongToken => Reason::Token,
+        };
+        (Extension(reason), problem(StatusCode::FORBIDDEN, self.to_string())).into_response()
+    }
 }
 
 /// Returns whether a client has addressed this host and not a name in the DNS. A web page can let its own name lead to

@@ -1,8 +1,8 @@
 //! Turns errors into responses with a status code and a JSON body.
 
-use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
 use chisme::{RecordError, Stopped};
 use serde::Serialize;
 
@@ -12,9 +12,10 @@ use crate::agent::registry::handle::RegistryError;
 use crate::api::problem::Problem;
 use crate::process::panics::Panicked;
 
-/// Returns an error response.
+/// Returns an error response. `refusal_log` finds the error in its extensions.
 pub(crate) fn problem(status: StatusCode, error: impl Into<String>) -> Response {
-    (status, Json(Problem { error: error.into() })).into_response()
+    let problem = Problem { error: error.into() };
+    (status, Extension(problem.clone()), Json(problem)).into_response()
 }
 
 pub(super) fn invalid(error: impl ToString) -> Response {
@@ -48,8 +49,7 @@ const fn status_of(refusal: &Refusal) -> StatusCode {
         Refusal::Held { .. }
         | Refusal::Permanent(_)
         | Refusal::NotOnlyOwner(_)
-        | Refusal::TooManyLeases(_)
-        | Refusal::Reserved(_) => StatusCode::CONFLICT,
+        | Refusal::TooManyLeases(_) => StatusCode::CONFLICT,
         Refusal::UnknownCheck(_) | Refusal::Record(RecordError::NotRegistered(_)) => {
             StatusCode::NOT_FOUND
         }

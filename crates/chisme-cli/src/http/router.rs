@@ -3,18 +3,18 @@
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::Request;
-use axum::http::{Method, StatusCode, Uri, header};
-use axum::middleware::{self, Next};
+use axum::http::{StatusCode, Uri, header};
+use axum::middleware;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get, post, put};
 
-use super::access::{Access, refusal};
+use super::access::{Access, authorize};
 use super::consul::{agent, catalog, health, unsupported};
 use super::errors::problem;
 use super::handler_state::HandlerState;
 use super::handlers::{events, keys, leaders, members, messages, services, status, tags};
 use super::prometheus_sd;
+use super::refusal_log::record_refusal;
 use super::request_limits::limit_request;
 use super::thread_selection::schedule;
 use crate::agent::state::AgentState;
@@ -28,21 +28,17 @@ pub(crate) fn router(agent: Arc<AgentState>, access: Access) -> Router {
     for (path, methods) in routes().into_iter().chain(consul_routes()) {
         router = router.route(path, methods);
     }
+    let shared = HandlerState { agent, reporting: Arc::default(), access };
     router
         .fallback(fallback)
         .layer(middleware::from_fn(schedule))
         .layer(middleware::from_fn(limit_request))
-        .layer(middleware::from_fn(move |request: Request, next: Next| async move {
-            match refusal(access, &request) {
-                Some(why) => problem(StatusCode::FORBIDDEN, why),
-                // Load balancers ask this way whether the agent is there.
-                None if request.method() == Method::OPTIONS => {
-                    StatusCode::NO_CONTENT.into_response()
-                }
-                None => next.run(request).await,
-            }
-        }))
-        .with_state(HandlerState { agent, reporting: Arc::default(), access })
+        .layer(middleware::from_fn_with_state(
+            (Arc::clone(&shared.agent), shared.access),
+            authorize,
+        ))
+        .layer(middleware::from_fn_with_state(shared.clone(), record_refusal))
+        .with_state(shared)
 }
 
 /// Returns the paths that `openapi.json` describes, with parameters as `openapi.json` writes them.

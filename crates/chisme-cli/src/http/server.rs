@@ -1,7 +1,8 @@
 //! Serves the HTTP API on a listener, with one request per connection.
 
 use std::io;
-use std::net::{Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -11,11 +12,12 @@ use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream, UnixStream};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio_io_timeout::TimeoutWriter;
 
+use crate::agent::refusals::{Reason, Refusals};
 use crate::config::host_address::bind_error;
 use crate::config::settings::Settings;
 use crate::listener::clients::{Client, Clients};
@@ -35,11 +37,48 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum size of the request headers in bytes. hyper does not allow a lower limit.
 const MAX_HEADER_BYTES: usize = 8192;
 
+/// The two ends of a connection.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Connection {
+    pub(crate) source: Source,
+    /// The address that the client has connected to. None on the Unix socket.
+    local_ip: Option<IpAddr>,
+}
+
+impl Connection {
+    /// Returns whether both ends have loopback addresses. The source alone proves nothing: the proxy
+    /// of a service mesh forwards remote clients from 127.0.0.6 to the pod's address.
+    pub(super) fn is_loopback(self) -> bool {
+        match (self.source, self.local_ip) {
+            (Source::Ip(source), Some(local)) => source.is_loopback() && local.is_loopback(),
+            _ => false,
+        }
+    }
+}
+
+/// A stream that knows the address that its client has connected to.
+pub(crate) trait LocalIp {
+    fn local_ip(&self) -> Option<IpAddr>;
+}
+
+impl LocalIp for TcpStream {
+    fn local_ip(&self) -> Option<IpAddr> {
+        Some(self.local_addr().ok()?.ip().to_canonical())
+    }
+}
+
+impl LocalIp for UnixStream {
+    fn local_ip(&self) -> Option<IpAddr> {
+        None
+    }
+}
+
 /// The routes of one listener, and its clients.
 #[derive(Clone)]
 pub(crate) struct Server {
     router: Router,
     clients: Clients,
+    refusals: Arc<Refusals>,
 }
 
 impl Server {
@@ -47,41 +86,69 @@ impl Server {
     ///
     /// # Errors
     /// If the system cannot start a thread.
-    pub(crate) fn new(name: &'static str, router: Router) -> io::Result<Self> {
-        Ok(Self { router, clients: Clients::new(name, MAX_CONNECTIONS)? })
+    pub(crate) fn new(
+        name: &'static str,
+        router: Router,
+        refusals: Arc<Refusals>,
+    ) -> io::Result<Self> {
+        Ok(Self { router, clients: Clients::new(name, MAX_CONNECTIONS)?, refusals })
     }
 
     /// Serves clients until `stop` is true or its sender is dropped.
     pub(crate) async fn serve<L>(self, listener: L, mut stop: watch::Receiver<bool>)
     where
-        L: Listener<Addr: Into<Source>>,
+        L: Listener<Addr: Into<Source>, Io: LocalIp>,
     {
         let stopped = async move { _ = stop.wait_for(|&stop| stop).await };
-        let serve = |stream, client| serve_connection(stream, client, self.router.clone());
+        let serve = |stream: L::Io, client: Client| {
+            let local_ip = stream.local_ip();
+            let source = client.source();
+            let served = serve_connection(stream, client, local_ip, self.router.clone());
+            let refusals = Arc::clone(&self.refusals);
+            async move {
+                if let Err(error) = served.await {
+                    report_failure(&error, source, &refusals);
+                }
+            }
+        };
         self.clients.accept(listener, stopped, serve).await;
     }
 }
 
-/// Handles the request of one connection. Handlers find `client` in the extensions of the request.
-pub(crate) async fn serve_connection<S>(stream: S, client: Client, router: Router)
+/// Handles the request of one connection. Handlers find the [`Client`] and the [`Connection`] in the
+/// extensions of the request.
+pub(crate) async fn serve_connection<S>(
+    stream: S,
+    client: Client,
+    local_ip: Option<IpAddr>,
+    router: Router,
+) -> hyper::Result<()>
 where
     S: AsyncRead + AsyncWrite + Send + 'static,
 {
     let mut stream = TimeoutWriter::new(stream);
     stream.set_timeout(Some(WRITE_TIMEOUT));
     let router = TowerToHyperService::new(router);
+    let connection = Connection { source: client.source(), local_ip };
     let service = service_fn(move |mut request| {
+        request.extensions_mut().insert(connection);
         request.extensions_mut().insert(client.clone());
         router.call(request)
     });
-    let ended = hyper::server::conn::http1::Builder::new()
+    hyper::server::conn::http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(REQUEST_TIMEOUT)
         .max_buf_size(MAX_HEADER_BYTES)
         .keep_alive(false)
         .serve_connection(TokioIo::new(Box::pin(stream)), service)
-        .await;
-    if let Err(error) = ended {
+        .await
+}
+
+fn report_failure(error: &hyper::Error, source: Source, refusals: &Refusals) {
+    if error.is_parse() {
+        let why = format!("it is not plain HTTP/1, or its headers are invalid ({error})");
+        refusals.add(Reason::Invalid, source, "a request", &why);
+    } else {
         tracing::debug!(%error, "an API connection failed");
     }
 }

@@ -2,7 +2,7 @@
 
 use std::hash::{Hash, Hasher};
 
-use chisme::{Job, Member, Service, Snapshot};
+use chisme::{Member, Service, Snapshot};
 
 use super::json_list::InstanceKey;
 
@@ -20,12 +20,7 @@ pub(super) fn entries<'a>(snapshot: &'a Snapshot, name: Option<&str>) -> Vec<Ent
     let mut entries = Vec::new();
     for (member_index, member) in snapshot.members().iter().enumerate() {
         for (service_index, service) in member.record.services.values().enumerate() {
-            let is_wanted = match name {
-                Some(name) => name.eq_ignore_ascii_case(&service.name),
-                // Candidates that wait for the lead would look critical.
-                None => Job::name_of(service).is_none(),
-            };
-            if is_wanted {
+            if name.is_none_or(|name| name.eq_ignore_ascii_case(&service.name)) {
                 let key = InstanceKey::new(member_index, service_index);
                 entries.push(Entry { member, service, key });
             }

@@ -100,6 +100,7 @@ mod tests {
     use tokio::sync::watch;
 
     use super::*;
+    use crate::agent::refusals::Refusals;
     use crate::http::server::Server;
     use crate::listener::socket;
     use crate::process::panics::tests::expect_survival;
@@ -107,7 +108,11 @@ mod tests {
     /// Serves `router` and a probe, as `--http` does.
     fn serve(router: Router) -> SocketAddr {
         let router = router.route("/v1/health", get("ok")).route("/list", get("ok"));
-        let server = Server::new("test", router.layer(middleware::from_fn(schedule)));
+        let server = Server::new(
+            "test",
+            router.layer(middleware::from_fn(schedule)),
+            std::sync::Arc::new(Refusals::new()),
+        );
         let runtime = socket::spawn_runtime("test").expect("a thread");
         let _runtime = runtime.enter();
         let socket = socket::bind(([127, 0, 0, 1], 0).into()).expect("a free port");

@@ -32,6 +32,7 @@ pub(crate) struct Client(Arc<Slot>);
 
 struct Slot {
     clients: Clients,
+    source: Source,
     id: Id,
     turn: Turn,
 }
@@ -109,11 +110,16 @@ impl Clients {
     pub(crate) fn admit(&self, source: Source) -> (Client, oneshot::Receiver<()>) {
         let (evict, evicted) = oneshot::channel();
         let (id, turn) = self.connections.lock().add(source, evict);
-        (Client(Arc::new(Slot { clients: self.clone(), id, turn })), evicted)
+        (Client(Arc::new(Slot { clients: self.clone(), source, id, turn })), evicted)
     }
 }
 
 impl Client {
+    /// Returns where the connection comes from.
+    pub(crate) fn source(&self) -> Source {
+        self.0.source
+    }
+
     /// Runs `work` on the worker thread, when it is the turn of this client's address.
     pub(crate) async fn run<T: Send + 'static>(
         &self,

@@ -1,5 +1,6 @@
 //! The client address that per-client limits are keyed by.
 
+use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
 /// Where a connection comes from. Limits are shared between sources.
@@ -8,6 +9,15 @@ pub(crate) enum Source {
     /// The Unix socket, whose clients all belong to one user.
     Local,
     Ip(IpAddr),
+}
+
+impl fmt::Display for Source {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Local => f.write_str("the Unix socket"),
+            Self::Ip(ip) => ip.fmt(f),
+        }
+    }
 }
 
 impl From<SocketAddr> for Source {

@@ -1,5 +1,6 @@
 //! Process management: signals, child processes, panics and service managers.
 
+pub(crate) mod deadline;
 pub(crate) mod demo_child;
 pub(crate) mod home_dir;
 pub(crate) mod interrupt;

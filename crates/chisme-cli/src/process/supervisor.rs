@@ -5,6 +5,9 @@
 //! exits. If a signal terminated the program, the supervisor also terminates the program's
 //! remaining processes. If the supervisor itself is killed, `chisme run` does this cleanup.
 //!
+//! The supervisor of a leader also holds the term's deadline, and ends the program when nobody
+//! extends it.
+//!
 //! | process group of | a service on a terminal | otherwise on Linux | otherwise on macOS |
 //! |---|---|---|---|
 //! | the supervisor | that of `chisme run` | its own | its own |
@@ -25,6 +28,7 @@ use rustix::termios::tcgetpgrp;
 use signal_hook::iterator::SignalsInfo;
 use signal_hook::iterator::exfiltrator::WithOrigin;
 
+use super::deadline::DeadlineReceiver;
 use super::orphans::Orphans;
 use super::os::{self, ignores_hangup, process_group};
 use super::pid1::wait_for;
@@ -36,11 +40,9 @@ pub(crate) const FORWARDED_SIGNALS: [Signal; 6] =
 /// The signals that ask the program to end.
 pub(crate) const TERMINATING_SIGNALS: [Signal; 3] = [Signal::TERM, Signal::INT, Signal::QUIT];
 
-/// How long the program may take to end if `chisme run` was killed, and how long its other processes may take when it has
-/// ended. Then they are killed.
-const KILL_TIMEOUT: Duration = Duration::from_secs(10);
-/// The same for a leader's program, also when the lead is lost. Its successor waits no longer.
-pub(crate) const LEADER_KILL_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long a service's program may take to end if `chisme run` was killed, and how long its other
+/// processes may take when it has ended. Then they are killed.
+pub(crate) const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A higher exit status means that a signal has ended the program.
 pub(crate) const SIGNAL_EXIT_BASE: u8 = 128;
@@ -72,13 +74,6 @@ impl Program {
     /// does not, because it must end even if it ignores them.
     pub(crate) fn shares_terminal(self, run: Option<Pid>) -> bool {
         self == Self::Service && has_terminal(run)
-    }
-
-    pub(crate) const fn kill_timeout(self) -> Duration {
-        match self {
-            Self::Service => KILL_TIMEOUT,
-            Self::Leader => LEADER_KILL_TIMEOUT,
-        }
     }
 }
 
@@ -115,7 +110,10 @@ pub(crate) fn supervise(
     for signal in [Signal::TTIN, Signal::TTOU] {
         signal_hook::flag::register(signal.as_raw(), Arc::default())?;
     }
-    os::signal_on_parent_exit(Signal::TERM)?;
+    if kind == Program::Service {
+        // The supervisor of a leader learns that from the channel of its deadline.
+        os::signal_on_parent_exit(Signal::TERM)?;
+    }
     let orphans = Orphans::adopt()?;
     if getppid() != parent {
         // It was killed in this moment.
@@ -127,9 +125,23 @@ pub(crate) fn supervise(
     if !kind.shares_terminal(parent) {
         os::set_program_group(&mut program);
     }
+    let mut term = None;
+    if kind == Program::Leader {
+        let (receiver, input) =
+            DeadlineReceiver::from_stdin().context("cannot read the deadline")?;
+        if receiver.deadline().time_left().is_zero() {
+            receiver.report_stop();
+            return Ok(ExitCode::FAILURE);
+        }
+        program.stdin(input);
+        term = Some(Arc::new(receiver));
+    }
     let child = program.spawn().context("cannot start a process")?;
     let program = Pid::from_raw(child.id().cast_signed()).context("the program has no id")?;
-    spawn(move || forward(received, program, kind, parent));
+    spawn(move || forward(received, program, parent));
+    if let Some(term) = term.clone() {
+        spawn(move || stop_after_term(&term, program));
+    }
     let status = wait_for(program);
     HAS_ENDED.store(true, Ordering::Relaxed);
     // The program may have started a process group of its own.
@@ -137,8 +149,10 @@ pub(crate) fn supervise(
     let was_signalled = status > SIGNAL_EXIT_BASE;
     let was_ended = was_signalled || IS_ENDING.load(Ordering::Relaxed);
     let is_in_background = !was_ended && !orphans.running(&groups).is_empty();
-    if was_ended || kind == Program::Leader {
-        orphans.terminate(&groups, kind.kill_timeout());
+    if let Some(term) = term {
+        orphans.terminate(&groups, term.deadline().time_to_stop());
+    } else if was_ended {
+        orphans.terminate(&groups, KILL_TIMEOUT);
     }
     if is_in_background {
         complain(
@@ -168,13 +182,24 @@ pub(crate) fn become_program(
     Err(Command::new(program).args(arguments).exec()).with_context(|| program.clone())
 }
 
+/// Ends a leader's program when its term ends: first with SIGTERM, and after the stop time with
+/// SIGKILL.
+fn stop_after_term(term: &DeadlineReceiver, program: Pid) {
+    term.wait_for_end_of_term();
+    if HAS_ENDED.load(Ordering::Relaxed) {
+        return;
+    }
+    IS_ENDING.store(true, Ordering::Relaxed);
+    term.report_stop();
+    _ = kill_process(program, Signal::TERM);
+    term.wait_for_stop_time();
+    if !HAS_ENDED.load(Ordering::Relaxed) {
+        _ = kill_process(program, Signal::KILL);
+    }
+}
+
 /// Passes the signals of `chisme run` on. Ends the program if `chisme run` has ended.
-fn forward(
-    mut received: SignalsInfo<WithOrigin>,
-    program: Pid,
-    kind: Program,
-    parent: Option<Pid>,
-) {
+fn forward(mut received: SignalsInfo<WithOrigin>, program: Pid, parent: Option<Pid>) {
     let shares_terminal = parent == process_group();
     for origin in received.forever() {
         let Some(signal) = FORWARDED_SIGNALS.into_iter().find(|one| one.as_raw() == origin.signal)
@@ -194,7 +219,7 @@ fn forward(
         // Only the program: many end their other processes themselves, after the last request.
         _ = kill_process(program, signal);
         if is_orphan {
-            sleep(kind.kill_timeout());
+            sleep(KILL_TIMEOUT);
             if !HAS_ENDED.load(Ordering::Relaxed) {
                 _ = kill_process(program, Signal::KILL);
             }

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use crate::membership::Peer;
 use crate::types::{Id, Incarnation, Status};
 use crate::wire::{Body, ContentId, Item};
-use crate::{DownCause, LifelineId, Output, ProbeId, Session, StopReason};
+use crate::{DownCause, LifelineId, Output, Participant, ProbeId, Session, StopReason, Subject};
 
 /// An action that several components ask for.
 #[derive(Debug)]
@@ -36,6 +36,8 @@ pub(crate) enum Action {
     FindPath(Id),
     /// Dial addresses to compare views. With a member, its limit for unrequested datagrams applies.
     Dial { addrs: Vec<SocketAddr>, member: Option<Id> },
+    /// Add, change or remove a candidacy in this node's record.
+    Announce(Subject, Option<Participant>),
     /// Report the fate of the longest datagrams to MTU discovery.
     Mtu(MtuSignal),
     /// Drop out of the cluster, because another process has the name of this node.

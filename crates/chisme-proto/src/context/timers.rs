@@ -68,6 +68,8 @@ pub(crate) enum Timer {
     Paths,
     /// A member with services is probed at all its addresses.
     Reachability,
+    /// A candidacy asks for votes, or its grant ends.
+    Leases,
 }
 
 /// A timer that is set.

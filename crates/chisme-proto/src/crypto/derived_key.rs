@@ -10,6 +10,7 @@ use subtle::ConstantTimeEq;
 use zeroize::{Zeroize, Zeroizing};
 
 use super::StretchedCookie;
+use crate::types::numbered;
 use crate::{ClusterName, Instant};
 
 /// Bytes of HMAC-SHA-256, or of Poly1305, that end a datagram.
@@ -20,6 +21,23 @@ pub(crate) const NONCE_LEN: usize = 24;
 
 const HKDF_INFO: &[u8] = b"chisme datagram key v1 ";
 const HKDF_INFO_ENCRYPTION: &[u8] = b"chisme encryption key v1 ";
+
+numbered! {
+    /// What a node allows the holders of a key to do. Every key opens datagrams.
+    pub enum KeyRole {
+        /// The node seals with this key. Its holders can change the node's keys.
+        Primary = 0 "primary",
+        /// A member has installed this key for a rotation. Its holders can change the node's keys,
+        /// so that an interrupted rotation can be completed.
+        Next = 1 "next",
+        /// The node was configured to also accept this key, which may be an old one. Its holders
+        /// can only gossip. The key is withdrawn when the configuration no longer has it.
+        Configured = 2 "configured",
+        /// The node has replaced this key, perhaps because it has leaked. Its holders can only
+        /// gossip, until the key is revoked.
+        Retired = 3 "retired",
+    }
+}
 
 /// The id of a key, as it appears in the header of unencrypted datagrams. The id does not reveal the cookie.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -61,6 +79,7 @@ pub(crate) struct Key {
     mac: Arc<hmac::Key>,
     /// For XChaCha20-Poly1305.
     encryption: Arc<Zeroizing<[u8; 32]>>,
+    pub(super) role: KeyRole,
     pub(super) last_used: Option<Instant>,
 }
 
@@ -95,7 +114,7 @@ fn expand(
 }
 
 impl Key {
-    pub(super) fn derive(cookie: &StretchedCookie, cluster: &ClusterName) -> Self {
+    pub(super) fn derive(cookie: &StretchedCookie, cluster: &ClusterName, role: KeyRole) -> Self {
         let secret = hkdf::Salt::new(hkdf::HKDF_SHA256, &[]).extract(cookie.expose_secret());
         let (key, id) = expand(&secret, HKDF_INFO, cluster);
         let (encryption, encrypted_id) = expand(&secret, HKDF_INFO_ENCRYPTION, cluster);
@@ -105,6 +124,7 @@ impl Key {
             cookie: cookie.clone(),
             mac: Arc::new(hmac::Key::new(hmac::HMAC_SHA256, &*key)),
             encryption: Arc::new(encryption),
+            role,
             last_used: None,
         }
     }

@@ -4,7 +4,7 @@
 //! written as 64 hexadecimal digits, is used as it is. HKDF then binds the key to the cluster name, so a different cluster
 //! name has the same effect as a different cookie.
 
-use super::{Key, KeyId, StretchedCookie};
+use super::{Key, KeyId, KeyRole, StretchedCookie};
 use crate::types::numbered;
 use crate::{ClusterName, Instant};
 
@@ -52,6 +52,8 @@ pub struct KeyRing {
 pub struct KeyStatus {
     /// The key id.
     pub id: KeyId,
+    /// What its holders may do.
+    pub role: KeyRole,
     /// Whether this node seals datagrams with it. Every key in use opens them.
     pub seals: bool,
     /// Whether this node also encrypts the datagrams that it seals with it.
@@ -74,7 +76,7 @@ impl KeyRing {
     pub fn new(cookie: &StretchedCookie, cluster: &ClusterName) -> Self {
         Self {
             cluster: cluster.clone(),
-            primary: Key::derive(cookie, cluster),
+            primary: Key::derive(cookie, cluster, KeyRole::Primary),
             accepted: Vec::new(),
             revoked: Vec::new(),
             encryption: Encryption::Off,
@@ -89,7 +91,7 @@ impl KeyRing {
 
     /// Also accepts datagrams sealed with the key of `cookie`, for example during a key rotation.
     pub fn accepting(mut self, cookie: &StretchedCookie) -> Self {
-        self.accept(cookie);
+        self.accept(cookie, KeyRole::Configured);
         self
     }
 
@@ -123,16 +125,20 @@ impl KeyRing {
         self.primary.id
     }
 
-    /// Returns this ring with the sealing key of `other` among its accepted keys.
-    pub(crate) fn also_accepting(&self, other: Self) -> Self {
-        let mut ring = self.clone();
-        ring.accepted = vec![other.primary];
+    /// Returns this ring with the keys of `cookies` in place of its configured keys.
+    pub(crate) fn with_configured(&self, cookies: &[StretchedCookie]) -> Self {
+        let mut ring = self.replaced(&self.primary.cookie);
+        for cookie in cookies {
+            ring = ring.accepting(cookie);
+        }
         ring.succeeding(self.clone())
     }
 
-    /// Returns this ring with the encryption and all keys of the one `before` it: peers may use any of them until they
-    /// have been told of the new one. Only [`revoke`](Self::revoke) closes a key. Beyond [`MAX_KEPT_KEYS`] the
-    /// oldest keys go.
+    /// Returns this ring as the successor of the one `before` it.
+    ///
+    /// Configured keys that this ring lacks are withdrawn, and so is a primary key that no peer has
+    /// used. All other keys stay until they are revoked, because peers may still use them. Beyond
+    /// [`MAX_KEPT_KEYS`] the oldest keys go.
     pub(crate) fn succeeding(mut self, before: Self) -> Self {
         if before.find_revoked(self.primary.id).is_some() {
             let revoked = self.primary.id;
@@ -149,11 +155,25 @@ impl KeyRing {
                 self.accepted.push(key);
             }
         }
-        for key in [before.primary].into_iter().chain(before.accepted) {
+        let has_new_primary = self.primary.id != before.primary.id;
+        for mut key in [before.primary].into_iter().chain(before.accepted) {
+            if key.id == self.primary.id {
+                self.primary.last_used = key.last_used;
+                continue;
+            }
+            if key.role == KeyRole::Primary {
+                // If no peer has used it, it was a wrong cookie or a placeholder.
+                key.role =
+                    if key.last_used.is_some() { KeyRole::Retired } else { KeyRole::Configured };
+            }
             match self.find_mut(key.id) {
-                Some(known) => known.last_used = key.last_used,
+                Some(known) => *known = key,
+                None if key.role == KeyRole::Configured => {}
                 None => self.accepted.push(key),
             }
+        }
+        if has_new_primary {
+            self.retire_next_keys();
         }
         self.drop_oldest();
         self
@@ -166,11 +186,14 @@ impl KeyRing {
         self.accepted.truncate(MAX_KEPT_KEYS);
     }
 
-    /// Opens datagrams with the key of `cookie`, unless it was revoked. Returns its id.
-    pub(crate) fn accept(&mut self, cookie: &StretchedCookie) -> KeyId {
-        let key = Key::derive(cookie, &self.cluster);
+    /// Opens datagrams with the key of `cookie` in this role, unless the key was revoked or is the
+    /// primary key. Returns its id.
+    pub(crate) fn accept(&mut self, cookie: &StretchedCookie, role: KeyRole) -> KeyId {
+        let key = Key::derive(cookie, &self.cluster, role);
         let id = key.id;
-        if self.find(id).is_none() && self.find_revoked(id).is_none() {
+        if let Some(known) = self.accepted.iter_mut().find(|known| known.id == id) {
+            known.role = role;
+        } else if self.find(id).is_none() && self.find_revoked(id).is_none() {
             self.accepted.insert(0, key);
             self.drop_oldest();
         }
@@ -181,7 +204,22 @@ impl KeyRing {
     pub(crate) fn seal_with(&mut self, id: KeyId) -> bool {
         let Some(key) = self.accepted.iter_mut().find(|key| key.id == id) else { return false };
         std::mem::swap(key, &mut self.primary);
+        key.role = KeyRole::Retired;
+        self.primary.role = KeyRole::Primary;
         true
+    }
+
+    /// Retires the keys that members have installed. Call it after a switch that no member has
+    /// ordered: the old cookie may have leaked, and then a thief may have installed them.
+    pub(crate) fn retire_next_keys(&mut self) {
+        for key in self.accepted.iter_mut().filter(|key| key.role == KeyRole::Next) {
+            key.role = KeyRole::Retired;
+        }
+    }
+
+    /// Returns whether a datagram that was sealed with this key may add, activate or revoke keys.
+    pub(crate) fn may_change_keys(&self, id: KeyId) -> bool {
+        self.find(id).is_some_and(|key| matches!(key.role, KeyRole::Primary | KeyRole::Next))
     }
 
     /// Closes a key that only opens datagrams.
@@ -203,9 +241,10 @@ impl KeyRing {
         }
     }
 
-    /// Returns the key that has last opened a datagram, without the one that seals.
+    /// Returns the key that has last opened a datagram, without the primary key and retired keys.
     pub(crate) fn last_used_by_others(&self) -> Option<&Key> {
-        let used = self.accepted.iter().filter(|key| key.last_used.is_some());
+        let current = self.accepted.iter().filter(|key| key.role != KeyRole::Retired);
+        let used = current.filter(|key| key.last_used.is_some());
         used.max_by_key(|key| key.last_used)
     }
 
@@ -222,7 +261,8 @@ impl KeyRing {
         for key in self.keys() {
             let seals = key.id == self.primary.id;
             let encrypts = seals && self.encrypts();
-            all.push(KeyStatus { id: key.id, seals, encrypts, last_used: key.last_used });
+            let last_used = key.last_used;
+            all.push(KeyStatus { id: key.id, role: key.role, seals, encrypts, last_used });
         }
         all
     }
@@ -292,6 +332,7 @@ mod tests {
         let opens = |ring: &KeyRing, cookie| ring.find(only(cookie).id()).is_some();
 
         let mut ring = only(&old).accepting(&new);
+        ring.note_use(ring.id(), Instant::from_nanos(1));
         // The new cookie seals; then the configuration is read again, twice.
         for next in [only(&new).accepting(&old), only(&new), only(&new)] {
             ring = next.succeeding(ring);
@@ -306,6 +347,25 @@ mod tests {
         let ring = only(&old).succeeding(ring);
         assert!(!opens(&ring, &old), "neither does one that wants to seal with it");
         assert_eq!(ring.id(), only(&later).id());
+    }
+
+    #[test]
+    fn configured_key_is_withdrawn_unless_peers_have_used_it_as_the_primary_key() {
+        let [old, new, typo] = ["old", "new", "typo"]
+            .map(|cookie| StretchedCookie::stretch(&Cookie::new(cookie).expect("valid")));
+        let only = |cookie| KeyRing::new(cookie, &ClusterName::default());
+        let roles = |ring: &KeyRing| ring.keys().map(|key| (key.id, key.role)).collect::<Vec<_>>();
+
+        let mut ring = only(&old).accepting(&typo).with_configured(std::slice::from_ref(&new));
+        let expected =
+            [(only(&old).id(), KeyRole::Primary), (only(&new).id(), KeyRole::Configured)];
+        assert_eq!(roles(&ring), expected);
+        let unused = only(&new).succeeding(ring.clone());
+        assert_eq!(roles(&unused), [(only(&new).id(), KeyRole::Primary)]);
+        ring.note_use(ring.id(), Instant::from_nanos(1));
+        let ring = only(&new).accepting(&old).succeeding(ring).with_configured(&[]);
+        let expected = [(only(&new).id(), KeyRole::Primary), (only(&old).id(), KeyRole::Retired)];
+        assert_eq!(roles(&ring), expected);
     }
 
     #[test]

@@ -6,5 +6,5 @@ mod keyring;
 
 pub use cookie::{Cookie, CookieError, StretchedCookie};
 pub(crate) use derived_key::{Key, NONCE_LEN, TAG_LEN};
-pub use derived_key::{KeyId, ParseKeyIdError};
+pub use derived_key::{KeyId, KeyRole, ParseKeyIdError};
 pub use keyring::{Encryption, KeyReport, KeyRing, KeyStatus, MAX_ACCEPTED_KEYS};

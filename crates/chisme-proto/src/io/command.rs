@@ -4,6 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 
 #[cfg(doc)]
 use super::Output;
+use super::{CandidacyCommand, CandidacyId};
 use crate::RequestId;
 use crate::{
     Encryption, Endpoints, Identity, KeyId, KeyRing, NodeName, RecordEdit, StretchedCookie,
@@ -38,10 +39,11 @@ pub enum Command {
     SetSiblings(Vec<Sibling>),
     /// Use this encryption setting from now on.
     Encrypt(Encryption),
-    /// Seal with the first key of this ring from now on. All earlier keys still open datagrams.
+    /// Seal with the first key of this ring from now on. Earlier keys are retired: they still open
+    /// datagrams, but cannot change keys. The ring's other keys replace the configured keys.
     SetKeys(KeyRing),
-    /// Also accept datagrams sealed with the first key of this ring. The sealing key does not change.
-    AcceptKey(KeyRing),
+    /// Replace the [configured](crate::KeyRole::Configured) keys. The sealing key does not change.
+    SetAccepted(Vec<StretchedCookie>),
     /// Record that the cookie of this key is saved for the next start: see [`KeyReport::saved`](crate::KeyReport::saved).
     SetSaved(KeyId),
     /// Change the keys of all members. The result is [`Output::KeysChanged`].
@@ -67,6 +69,8 @@ pub enum Command {
         /// At most [`MAX_MESSAGE_BYTES`](crate::MAX_MESSAGE_BYTES), with the topic.
         data: Vec<u8>,
     },
+    /// Begin, continue or end a candidacy for a job, or for the keys of a service.
+    Candidacy(CandidacyId, CandidacyCommand),
     /// Set the time of day, in Unix milliseconds. Without it, the node derives the time from its session.
     SetClock(u64),
     /// Report that the addresses of this host have changed. The node advertises these endpoints, and keeps a current

@@ -1,11 +1,13 @@
 //! The interface between a node and its driver: inputs and commands go in, outputs and events come out.
 
+mod candidacy;
 mod command;
 mod event;
 mod input;
 mod output;
 mod reports;
 
+pub use candidacy::{CandidacyCommand, CandidacyError, CandidacyId, Goal, Grant, OwnClaim, Right};
 pub use command::{Command, Contact, KeyChange, MAX_CONTACTS, Sibling};
 pub use event::{Connectivity, Event, MAX_REJECTION_SOURCES, MemberView, NodeStatus};
 pub use input::{Input, MAX_SEEDS, SeedPort};

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::{ContactReport, Event, MemberKeys};
+use super::{CandidacyError, CandidacyId, ContactReport, Event, Grant, MemberKeys};
 use crate::types::{Index, ProbeToken, numbered};
 use crate::{KeyId, NodeState, PublishError, Received, RecordError, RequestId, StretchedCookie};
 
@@ -129,6 +129,21 @@ pub enum Output {
         key: KeyId,
         /// The cookie.
         cookie: StretchedCookie,
+    },
+    /// The answer to [`CandidacyCommand::Begin`](crate::CandidacyCommand::Begin).
+    CandidacyBegun {
+        /// The id from the command.
+        candidacy: CandidacyId,
+        /// The reason if there is no such candidacy.
+        result: Result<(), CandidacyError>,
+    },
+    /// What a candidacy may do has changed. Make this visible to the application before you handle
+    /// the next output, which may let another node take over.
+    Granted {
+        /// The candidacy.
+        candidacy: CandidacyId,
+        /// `None` if the candidacy has no majority.
+        grant: Option<Grant>,
     },
     /// The [`NodeState`] has changed. A new node is joining.
     StateChanged(NodeState),

@@ -28,9 +28,9 @@ impl Node {
                 let keys = &mut self.components.security.keys;
                 *keys = new.succeeding(keys.clone());
             }
-            Command::AcceptKey(new) => {
+            Command::SetAccepted(cookies) => {
                 let keys = &mut self.components.security.keys;
-                *keys = keys.also_accepting(new);
+                *keys = keys.with_configured(&cookies);
             }
             Command::SetSaved(key) => self.components.security.saved_key = Some(key),
             Command::ChangeKeys { request, change } => {
@@ -43,6 +43,7 @@ impl Node {
             Command::Publish { request, topic, data } => self.run(|components, cx| {
                 components.pubsub.publish(request, &topic, &data, cx);
             }),
+            Command::Candidacy(id, command) => self.handle_candidacy_command(id, command),
             Command::SetClock(unix_millis) => self.local.clock.set(unix_millis, self.now),
             Command::SetAddresses { endpoints, all } => self.move_to(endpoints, all),
             Command::ResolveSeeds => self.output(Output::ResolveSeeds),
@@ -60,6 +61,7 @@ impl Node {
 
     fn leave(&mut self) {
         if self.phase == Phase::Running {
+            self.run(|components, cx| components.leases.stop(cx));
             self.phase = Phase::Leaving;
             self.run(|components, cx| {
                 components.pubsub.stop(cx);
@@ -72,6 +74,7 @@ impl Node {
     fn edit_record(&mut self, request: RequestId, edit: RecordEdit) {
         let result = self.run(|components, cx| components.metadata.edit(edit, cx));
         if result == Ok(true) {
+            self.update_claims();
             self.output(Output::Event(Event::SelfUpdated(self.local())));
         }
         self.output(Output::RecordEdited { request, result: result.map(drop) });

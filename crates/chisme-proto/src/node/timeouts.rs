@@ -71,6 +71,7 @@ impl Node {
                 }
             }
             Timer::Reachability => self.check_reachability(),
+            Timer::Leases => self.run(|components, cx| components.leases.due(cx)),
             Timer::Lifelines => self.run(|components, cx| components.lifelines.due(cx)),
             Timer::KeyChanges => {
                 self.run(|components, cx| components.security.key_changes_due(cx));

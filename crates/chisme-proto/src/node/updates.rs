@@ -45,6 +45,9 @@ impl Node {
             }
             self.handle_update(update, peer, Source::Broadcast, Spread::Yes);
         }
+        for update in updates.iter() {
+            self.add_further_endpoints(update, Spread::Yes);
+        }
         // The Sender section has only the first endpoints of the sender.
         if let Some(own) = updates.first()
             && (own.hash(), own.session) == (peer.hash, peer.session)
@@ -61,6 +64,29 @@ impl Node {
         self.set_endpoints(&id, endpoints);
         self.members.confirm_endpoints(&id);
         self.run(|components, cx| components.broadcast.spread_member(&id, cx));
+    }
+
+    /// Takes the further endpoints of a member whose own datagram arrived before the update about
+    /// it. A datagram names only the first endpoints, which this node may be unable to reach.
+    fn add_further_endpoints(&mut self, update: &Update, spread: Spread) {
+        if update.endpoints == update.endpoints.firsts() {
+            return;
+        }
+        let Some(entry) = self.members.in_session(update.hash(), update.session) else { return };
+        if !entry.is_up() || entry.status.incarnation != update.incarnation {
+            return;
+        }
+        let id = entry.id();
+        let known = entry.endpoints();
+        let all = self.run(|_, cx| cx.restrict(update.endpoints));
+        if known == all || known != all.firsts() {
+            return;
+        }
+        self.set_endpoints(&id, all);
+        // This node has spread the incomplete list.
+        if spread == Spread::Yes {
+            self.run(|components, cx| components.broadcast.spread_member(&id, cx));
+        }
     }
 
     /// If an update would bring a member back that is down, lets the verifier probe the member instead, and returns true.
@@ -185,6 +211,9 @@ impl Node {
                 _ => self.components.anti_entropy.spread_of_row(page, new_updates.len(), self.now),
             };
             self.handle_update(update, by, Source::Page, spread);
+        }
+        for row in &page.rows {
+            self.add_further_endpoints(&row.update, Spread::No);
         }
     }
 }

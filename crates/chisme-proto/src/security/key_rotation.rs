@@ -6,6 +6,8 @@
 //! Two concurrent rotations could split the cluster, because each would make some members reject the other's key. So a
 //! member that is asked to accept a key, or to seal with it, refuses other keys for a while. Two new keys then cannot be
 //! accepted by the whole cluster at the same time.
+//!
+//! Only the primary key and the next keys of a rotation can change keys: see [`KeyRole`].
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,7 +17,10 @@ use crate::context::{Context, Timer};
 use crate::membership::{Entry, Members, Peer};
 use crate::types::{Id, NameHash};
 use crate::wire::{Body, KeyOrder, KeysBody};
-use crate::{Instant, KeyChange, KeyId, KeyReport, MemberKeys, Output, RequestId, Session, Usage};
+use crate::{
+    Instant, KeyChange, KeyId, KeyReport, KeyRole, MemberKeys, Output, Rejection, RequestId,
+    Session, Usage,
+};
 
 /// How often silent members are asked again, and how many times in all.
 const KEY_CHANGE_RETRY_INTERVAL: Duration = Duration::from_millis(200);
@@ -161,29 +166,83 @@ impl Security {
         cx.output(Output::KeysChanged { request, members });
     }
 
-    /// Carries out the order of a member, or takes the report of one.
-    pub(crate) fn handle_keys(&mut self, peer: &Peer, body: KeysBody, cx: &mut Context<'_>) {
+    /// Carries out the order of a member, or takes the report of one. `key` has opened the datagram.
+    pub(crate) fn handle_keys(
+        &mut self,
+        peer: &Peer,
+        body: KeysBody,
+        key: KeyId,
+        cx: &mut Context<'_>,
+    ) -> Result<(), Rejection> {
         if cx.sender(peer).is_none() {
-            return;
+            return Ok(());
         }
         match body {
             KeysBody::Change { request, order } => {
-                if self.execute(&order, cx) {
-                    let by = &peer.sender.name;
-                    let seals = self.keys.id();
-                    let keys = self.keys.status().len();
-                    tracing::info!(%by, %seals, keys, "a member has changed the keys");
-                }
+                let result = self.handle_order(peer, &order, key, cx);
+                // The report also tells the sender that its order was refused.
                 let report = KeysBody::Report { request, report: self.key_report() };
                 cx.send(peer.from, peer.session, Body::Keys(report));
+                result
+            }
+            // Otherwise the holder of an old key could confirm a change in any member's name.
+            KeysBody::Report { report, .. } if report.keys.first() != Some(&key) => {
+                Err(Rejection::Malformed)
             }
             KeysBody::Report { request, report } => {
-                let Some(change) = self.key_changes.waiting.get_mut(&request) else { return };
-                change.reports.insert((peer.hash, peer.session), report);
-                if change.silent(cx.members).next().is_none() {
-                    self.finish(request, cx);
-                }
+                self.handle_report(peer, request, report, cx);
+                Ok(())
             }
+        }
+    }
+
+    fn handle_order(
+        &mut self,
+        peer: &Peer,
+        order: &KeyOrder,
+        key: KeyId,
+        cx: &mut Context<'_>,
+    ) -> Result<(), Rejection> {
+        if !self.keys.may_change_keys(key) {
+            // The order is ignored in any case. Only one that matters is reported as refused.
+            return if self.has_no_effect(order) {
+                Ok(())
+            } else {
+                Err(Rejection::KeyChangeRefused)
+            };
+        }
+        if self.execute(order, cx) {
+            let by = &peer.sender.name;
+            let seals = self.keys.id();
+            let keys = self.keys.status().len();
+            tracing::info!(%by, %seals, keys, "a member has changed the keys");
+        }
+        Ok(())
+    }
+
+    /// Returns whether an order only asks for a report, or repeats a step that this node has taken.
+    /// The member that leads a rotation switches last, so it repeats Seal with the retired key.
+    fn has_no_effect(&self, order: &KeyOrder) -> bool {
+        match order {
+            KeyOrder::Report => true,
+            KeyOrder::Accept(cookie) | KeyOrder::Seal(cookie) => {
+                self.keys.replaced(cookie).id() == self.keys.id()
+            }
+            KeyOrder::Revoke(_) | KeyOrder::Only(_) => false,
+        }
+    }
+
+    fn handle_report(
+        &mut self,
+        peer: &Peer,
+        request: RequestId,
+        report: KeyReport,
+        cx: &mut Context<'_>,
+    ) {
+        let Some(change) = self.key_changes.waiting.get_mut(&request) else { return };
+        change.reports.insert((peer.hash, peer.session), report);
+        if change.silent(cx.members).next().is_none() {
+            self.finish(request, cx);
         }
     }
 
@@ -206,10 +265,10 @@ impl Security {
         let before = self.key_report();
         match order {
             KeyOrder::Report => {}
-            KeyOrder::Accept(cookie) => _ = self.keys.accept(cookie),
+            KeyOrder::Accept(cookie) => _ = self.keys.accept(cookie, KeyRole::Next),
             KeyOrder::Revoke(id) => self.keys.revoke(*id),
             KeyOrder::Seal(cookie) | KeyOrder::Only(cookie) => {
-                let id = self.keys.accept(cookie);
+                let id = self.keys.accept(cookie, KeyRole::Next);
                 self.seal_with(id, cx);
                 if matches!(order, KeyOrder::Only(_)) && self.keys.id() == id {
                     self.keys.revoke_others();
@@ -232,6 +291,7 @@ impl Security {
         let refused = self.keys.id();
         if let Some(id) = self.keys.last_used_by_others().map(|key| key.id) {
             self.seal_with(id, cx);
+            self.keys.retire_next_keys();
             // Answers to other Hellos may still come with the old key.
             self.keys.revoke(refused);
         }

@@ -5,6 +5,7 @@ mod down_cause;
 mod endpoints;
 mod identity;
 mod ids;
+mod lease;
 mod message;
 mod name;
 mod node_state;
@@ -24,6 +25,10 @@ pub(crate) use endpoints::{MAX_EXTRA_ENDPOINTS, canonical, is_usable};
 pub use identity::{Identity, Session};
 pub use ids::RequestId;
 pub(crate) use ids::{Id, Index, ProbeToken, ShortId};
+pub use lease::{
+    Claim, ClaimId, LeaseTime, MAX_CANDIDACIES, MAX_PARTICIPANTS, Participant, QuorumConflict,
+    Subject, Term,
+};
 pub use message::{MAX_MESSAGE_BYTES, MAX_TOPIC_BYTES, Message, PublishError, Received};
 pub use name::{
     ClusterName, MAX_CLUSTER_NAME_LEN, MAX_NAME_LEN, NameError, NameHash, NameKind, NodeName,
@@ -36,6 +41,7 @@ pub use record::{
     MAX_KEY_BYTES, MAX_RECORD_BYTES, MAX_SERVICE_NAME_BYTES, MAX_SERVICE_VERSION_BYTES,
     MAX_VALUE_BYTES, Record, RecordEdit, RecordError, Service, ServiceStatus,
 };
+pub(crate) use record::{MAX_PUBLISHED_BYTES, check_service_name};
 pub use status::MemberState;
 pub(crate) use status::{Incarnation, LAST_INCARNATION, Status};
 pub use time::Instant;

@@ -4,10 +4,17 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, LazyLock};
 
-use super::{UnknownName, numbered};
+use super::{MAX_CANDIDACIES, Participant, Subject, UnknownName, numbered};
 
-/// The maximum size of an encoded record, in bytes.
+/// The maximum size of the encoded tags and services of a record, in bytes.
 pub const MAX_RECORD_BYTES: usize = 16 * 1024;
+
+/// The maximum size of one encoded candidacy: its name, and at most 24 bytes for the rest.
+const MAX_CANDIDACY_BYTES: usize = MAX_SERVICE_NAME_BYTES + 24;
+
+/// The maximum size of a record with its candidacies, which take no room from tags and services.
+pub(crate) const MAX_PUBLISHED_BYTES: usize =
+    MAX_RECORD_BYTES + MAX_CANDIDACIES * MAX_CANDIDACY_BYTES;
 
 /// The maximum length of a tag key or service metadata key, in bytes.
 pub const MAX_KEY_BYTES: usize = 128;
@@ -35,6 +42,8 @@ pub struct Record {
     pub tags: BTreeMap<String, String>,
     /// The services by [id](Service::id).
     pub services: BTreeMap<String, Service>,
+    /// Only the node changes these: no edit reaches them.
+    pub(crate) candidacies: BTreeMap<Subject, Participant>,
 }
 
 /// One service that a member offers.
@@ -129,15 +138,7 @@ impl Service {
     }
 
     fn check(&self) -> Result<(), RecordError> {
-        if self.name.is_empty() {
-            return Err(RecordError::Empty { what: "name of a service" });
-        }
-        check_length("name of a service", &self.name, MAX_SERVICE_NAME_BYTES)?;
-        for character in self.name.chars() {
-            if !character.is_ascii_alphanumeric() && !"_-./#".contains(character) {
-                return Err(RecordError::ServiceName { name: self.name.clone(), character });
-            }
-        }
+        check_service_name(&self.name)?;
         check_text("service id", &self.id, MAX_SERVICE_NAME_BYTES, char::is_whitespace)?;
         for tag in &self.tags {
             check_text("service tag", tag, MAX_VALUE_BYTES, char::is_control)?;
@@ -251,7 +252,7 @@ pub enum RecordError {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RecordEdit {
-    /// Replaces the whole record.
+    /// Replaces all tags and services.
     Replace(Record),
     /// Replaces all tags.
     SetTags(BTreeMap<String, String>),
@@ -280,6 +281,12 @@ impl Record {
     /// Returns whether it has neither tags nor services.
     pub fn is_empty(&self) -> bool {
         self.tags.is_empty() && self.services.is_empty()
+    }
+
+    /// Returns the elections and shardings in which the member takes part.
+    #[doc(hidden)]
+    pub const fn candidacies(&self) -> &BTreeMap<Subject, Participant> {
+        &self.candidacies
     }
 
     /// Returns the empty record, which all members without tags and services share.
@@ -317,7 +324,10 @@ impl Record {
     /// Makes a change without a check of the limits.
     pub(crate) fn edit(&mut self, edit: RecordEdit) -> Result<(), RecordError> {
         match edit {
-            RecordEdit::Replace(other) => *self = other,
+            RecordEdit::Replace(other) => {
+                self.tags = other.tags;
+                self.services = other.services;
+            }
             RecordEdit::SetTags(tags) => self.tags = tags,
             RecordEdit::MergeTags(tags) => self.tags.extend(tags),
             RecordEdit::RemoveTags(keys) => self.tags.retain(|key, _| !keys.contains(key)),
@@ -339,6 +349,19 @@ impl Record {
         }
         Ok(())
     }
+}
+
+pub(crate) fn check_service_name(name: &str) -> Result<(), RecordError> {
+    if name.is_empty() {
+        return Err(RecordError::Empty { what: "name of a service" });
+    }
+    check_length("name of a service", name, MAX_SERVICE_NAME_BYTES)?;
+    for character in name.chars() {
+        if !character.is_ascii_alphanumeric() && !"_-./#".contains(character) {
+            return Err(RecordError::ServiceName { name: name.to_owned(), character });
+        }
+    }
+    Ok(())
 }
 
 fn check_map(what: &'static str, map: &BTreeMap<String, String>) -> Result<(), RecordError> {

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 /// A monotonic time, in nanoseconds since a start that the driver chooses.
 ///
-/// It must not decrease, and is unrelated to the time of day.
+/// It must not decrease, and is unrelated to the time of day. It should advance while the host is
+/// suspended, or else a leader can outlive its lease.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Instant(u64);
 
@@ -18,6 +19,12 @@ impl Instant {
     /// Returns the nanoseconds since the driver's start.
     pub const fn as_nanos(self) -> u64 {
         self.0
+    }
+
+    /// Returns the moment `duration` before this one, or the driver's start if that is later.
+    pub(crate) fn before(self, duration: Duration) -> Self {
+        let nanos = u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
+        Self(self.0.saturating_sub(nanos))
     }
 
     /// Returns the time from `earlier` to `self`, or zero if `earlier` is later.

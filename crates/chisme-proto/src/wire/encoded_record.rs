@@ -5,8 +5,12 @@ use std::sync::Arc;
 
 use bincode::{BorrowDecode, Encode};
 
-use super::{Malformed, decode_record, encode};
-use crate::{MAX_RECORD_BYTES, Record, RecordEdit, RecordError, Service};
+use super::{Malformed, decode_record, encode, encoded_len};
+use crate::types::check_service_name;
+use crate::{
+    MAX_CANDIDACIES, MAX_RECORD_BYTES, Participant, Record, RecordEdit, RecordError, Service,
+    Subject,
+};
 
 /// A record as its owner published it, and the bytes that are handed on.
 #[derive(Debug, PartialEq, Eq)]
@@ -25,9 +29,10 @@ impl Published {
 }
 
 impl Record {
-    /// Returns the length of the encoded record, in bytes. The limit is [`MAX_RECORD_BYTES`].
+    /// Returns the length of the encoded tags and services, in bytes. The limit is
+    /// [`MAX_RECORD_BYTES`].
     pub fn encoded_len(&self) -> usize {
-        record_to_bytes(self).len()
+        encoded_len(&Content::of(self))
     }
 
     /// Validates every name, key and value, and the encoded length.
@@ -53,7 +58,7 @@ impl Record {
     }
 }
 
-/// A record as its bytes have it.
+/// The tags and services of a record, as its bytes have them.
 #[derive(Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 struct Content {
@@ -61,17 +66,36 @@ struct Content {
     services: Vec<Service>,
 }
 
-/// Returns the bytes of a record: its tags, then its services.
+impl Content {
+    fn of(record: &Record) -> Self {
+        Self { tags: record.tags.clone(), services: record.services.values().cloned().collect() }
+    }
+}
+
+#[derive(Encode, BorrowDecode)]
+#[bincode(crate = "crate::wire::codec")]
+struct Candidacy {
+    subject: Subject,
+    participant: Participant,
+}
+
+/// Returns the bytes of a record: its tags, its services, and its candidacies if it has any.
 pub(crate) fn record_to_bytes(record: &Record) -> Vec<u8> {
-    let services = record.services.values().cloned().collect();
     let mut bytes = Vec::new();
-    encode(&Content { tags: record.tags.clone(), services }, &mut bytes);
+    encode(&Content::of(record), &mut bytes);
+    let mut candidacies = Vec::new();
+    for (subject, participant) in &record.candidacies {
+        candidacies.push(Candidacy { subject: subject.clone(), participant: *participant });
+    }
+    if !candidacies.is_empty() {
+        encode(&candidacies, &mut bytes);
+    }
     bytes
 }
 
 /// Reads a record, and checks its limits. Skips what a later version may append.
 pub(crate) fn record_from_bytes(bytes: &[u8]) -> Result<Record, Malformed> {
-    let Content { tags, services } = decode_record(bytes)?;
+    let (Content { tags, services }, rest) = decode_record(bytes)?;
     let mut record = Record::default().with_tags(tags);
     for service in services {
         if record.services.contains_key(&service.id) {
@@ -80,5 +104,23 @@ pub(crate) fn record_from_bytes(bytes: &[u8]) -> Result<Record, Malformed> {
         record = record.with_service(service);
     }
     record.check().map_err(|_| Malformed)?;
+    if !rest.is_empty() {
+        record.candidacies = read_candidacies(rest)?;
+    }
     Ok(record)
+}
+
+fn read_candidacies(bytes: &[u8]) -> Result<BTreeMap<Subject, Participant>, Malformed> {
+    let (list, _) = decode_record::<Vec<Candidacy>>(bytes)?;
+    if list.len() > MAX_CANDIDACIES {
+        return Err(Malformed);
+    }
+    let mut candidacies = BTreeMap::new();
+    for Candidacy { subject, participant } in list {
+        if check_service_name(subject.name()).is_err() || !participant.is_valid() {
+            return Err(Malformed);
+        }
+        candidacies.insert(subject, participant);
+    }
+    Ok(candidacies)
 }

@@ -23,6 +23,10 @@ pub(crate) use bodies::handshake::{
     Challenge, Hello, HelloAck, Nonce, Notice, Proof, RefusalBody, Welcome,
 };
 pub(crate) use bodies::keys::{KeyOrder, KeysBody};
+pub(crate) use bodies::lease::{
+    CLAIMS_PER_PAGE, Holder, LeaseBody, LeaseMessage, MAX_CLAIMS, Purpose, ReleaseTerm,
+    RosterDigest, RosterPage, RosterRequest, Vote, VoteRequest, Work,
+};
 pub use bodies::probe::SwimMessage;
 pub(crate) use bodies::probe::{DetectorMessage, MAX_SWIM_PACKET, Probe, ProbeAck, Relay};
 pub(crate) use bodies::transfer::{

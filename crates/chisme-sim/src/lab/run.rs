@@ -201,13 +201,16 @@ fn configure(cluster: &mut Simulation, scenario: &Scenario, rng: &mut ChaCha8Rng
     for n in 0..nodes.count {
         let setup = cluster.setup(&format!("n{n}"));
         scenario.config.apply(&mut setup.config);
+        setup.max_candidates = scenario.config.max_candidates;
         if scenario.detector == DetectorMode::Baseline {
             setup.baseline = size;
         }
     }
     for one in &scenario.overrides {
         for n in one.nodes.resolve(nodes.count, &nodes.zones, &[], rng) {
-            one.config.apply(&mut cluster.setup(&format!("n{n}")).config);
+            let setup = cluster.setup(&format!("n{n}"));
+            one.config.apply(&mut setup.config);
+            setup.max_candidates = one.config.max_candidates.or(setup.max_candidates);
         }
     }
 }

@@ -232,6 +232,8 @@ macro_rules! tuning {
             pub preset: Option<Preset>,
             /// The size of the tags that each node publishes from its start on, in bytes of text, 0 to 16,000.
             pub record_bytes: Option<usize>,
+            /// Makes the node a candidate for a job with this bound, 1 to 256.
+            pub max_candidates: Option<usize>,
             $($(#[$attribute])* pub $name: Option<$type>,)*
         }
 

@@ -26,6 +26,11 @@ pub(crate) enum Scheduled {
         host: usize,
         run: u64,
     },
+    /// The application of a candidate campaigns, or renews its term.
+    AskForVotes {
+        host: usize,
+        run: u64,
+    },
     /// A process compares the addresses of its host with those that it knows.
     AddressesCompared {
         host: usize,

@@ -51,6 +51,7 @@ impl World {
             Scheduled::Wake(index) => self.wake(index),
             Scheduled::Read { host, run } => self.read(host, run),
             Scheduled::SeedsResolved { host, run } => self.seeds_resolved(host, run),
+            Scheduled::AskForVotes { host, run } => self.ask_for_votes(host, run),
             Scheduled::AddressesCompared { host, run } => self.compare_addresses(host, run),
         }
     }
@@ -274,6 +275,11 @@ impl World {
                 self.feed(index, Input::Command(Command::SetSaved(key)));
             }
             Output::RecordEdited { request, result } => record.edited.push((request, result)),
+            Output::CandidacyBegun { candidacy, result } => record.begun.push((candidacy, result)),
+            Output::Granted { candidacy, grant } => {
+                record.grants.push((now, candidacy, grant));
+                self.check_single_leader();
+            }
             Output::Received(received) => {
                 record.received.push((now, received.clone()));
                 self.notify(|observer, world| observer.received(world, index, &received));

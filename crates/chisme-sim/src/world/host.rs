@@ -46,6 +46,8 @@ pub struct Setup {
     pub clock_offset: i64,
     /// The labels of its seed machines. Default: the seeds of the cluster.
     pub seeds: Option<Vec<String>>,
+    /// Makes the node a candidate for a job with this bound. The run ends if two candidates lead.
+    pub max_candidates: Option<usize>,
     /// Runs an unmodified foca instead of the production node, configured for this cluster size.
     pub(crate) baseline: Option<NonZeroU32>,
 }
@@ -60,6 +62,7 @@ impl Setup {
             advertised: None,
             clock_offset: 0,
             seeds: None,
+            max_candidates: None,
             baseline: None,
         }
     }

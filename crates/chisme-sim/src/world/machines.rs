@@ -35,6 +35,7 @@ impl World {
         }
         self.notify(|observer, world| observer.started(world, index));
         self.drain(index);
+        self.begin_candidacy(index);
     }
 
     pub(crate) fn start_if_gone(&mut self, index: usize) {

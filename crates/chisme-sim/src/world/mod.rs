@@ -12,6 +12,7 @@
 //! - `dissect` classifies datagrams, `hash` contains fast hashes, and `panics` attributes panics to nodes.
 
 mod baseline;
+mod candidates;
 mod clock;
 pub mod dissect;
 mod disturbance;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use chisme_proto::{
-    ContactReport, Event, Instant, MemberKeys, NodeName, NodeStatus, PublishError, Received,
-    RecordError, RequestId, StopReason,
+    CandidacyError, CandidacyId, ContactReport, Event, Grant, Instant, MemberKeys, NodeName,
+    NodeStatus, PublishError, Received, RecordError, RequestId, StopReason,
 };
 
 use super::view::{View, change};
@@ -26,6 +26,10 @@ pub struct ProcessLog {
     pub received: Vec<(Instant, Received)>,
     /// The results of `publish`.
     pub published: Vec<(RequestId, Result<(), PublishError>)>,
+    /// The results of beginning a candidacy.
+    pub begun: Vec<(CandidacyId, Result<(), CandidacyError>)>,
+    /// What each candidacy was granted, in order of time.
+    pub grants: Vec<(Instant, CandidacyId, Option<Grant>)>,
     /// When and why it stopped by itself, if it did.
     pub stopped: Option<(Instant, StopReason)>,
     /// Its counters and sizes when it ended.

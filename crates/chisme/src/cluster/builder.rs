@@ -140,7 +140,7 @@ impl Builder {
     }
 
     /// Adds a cookie that is accepted on incoming datagrams, so that the cookie can be rotated node
-    /// by node.
+    /// by node. Its holders can gossip, but cannot change this node's keys.
     ///
     /// The limit is [`MAX_ACCEPTED_KEYS`](crate::keys::MAX_ACCEPTED_KEYS).
     pub fn accept_cookie(mut self, cookie: Cookie) -> Self {

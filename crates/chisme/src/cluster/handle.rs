@@ -13,7 +13,7 @@ use chisme_proto::{
 use chisme_view::{Health, Member, Snapshot};
 use tokio::sync::{Semaphore, broadcast, mpsc, oneshot};
 
-use crate::driver::Request;
+use crate::driver::{Release, Request};
 use crate::platform::Platform;
 use crate::seed::{ParseSeedError, Resolver, Seed, SeedError, Seeds, dns_sources};
 use crate::system::thread::NodeThread;
@@ -65,6 +65,7 @@ pub(super) struct NodeTask {
 #[derive(Debug)]
 pub(crate) struct Channels {
     pub(crate) requests: mpsc::Sender<Request>,
+    pub(crate) releases: mpsc::UnboundedSender<Release>,
     pub(crate) snapshots: latest::Receiver<Published>,
     pub(crate) clock: Clock,
     pub(crate) events: broadcast::Receiver<Arc<Versioned>>,

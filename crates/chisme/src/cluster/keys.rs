@@ -65,8 +65,11 @@ impl Cluster {
 impl Keys<'_> {
     /// Makes this node seal with `cookie`, and also accept the cookies in `accepted`.
     ///
-    /// Previous cookies stay accepted until [`revoke`](Self::revoke) is called, because peers may
-    /// still use them. The node accepts up to eight cookies besides the one it seals with.
+    /// The previous cookie is retired. It stays accepted until [`revoke`](Self::revoke) is called,
+    /// because peers may still use it, but its holders can no longer change this node's keys.
+    /// If no peer has ever used it, it is rejected at once.
+    /// `accepted` has the same effect as in [`set_accepted`](Self::set_accepted). The node accepts up
+    /// to eight cookies besides the one it seals with.
     ///
     /// Cancel safe.
     pub async fn set_cookie(self, cookie: Cookie, accepted: Vec<Cookie>) -> Result<(), Stopped> {
@@ -76,12 +79,17 @@ impl Keys<'_> {
         self.0.request(Request::SetKeys(Box::new(keys))).await
     }
 
-    /// Makes this node also accept datagrams sealed with `cookie`. Other members are unaffected.
+    /// Makes this node also accept datagrams sealed with `cookies`. Other members are unaffected.
+    ///
+    /// The list replaces the previous list, including that of
+    /// [`Builder::accept_cookie`](crate::Builder::accept_cookie). A cookie that is no longer listed is
+    /// rejected from now on, unless this node has sealed with it or a member has installed it.
+    ///
     /// Cancel safe.
-    pub async fn accept_cookie(self, cookie: Cookie) -> Result<(), Stopped> {
-        let cluster = self.0.fixed().cluster.clone();
-        let keys = self.0.fixed().platform.unblock(move || key_ring(&cookie, &[], &cluster)).await;
-        self.0.request(Request::AcceptKey(Box::new(keys))).await
+    pub async fn set_accepted(self, cookies: Vec<Cookie>) -> Result<(), Stopped> {
+        let platform = &self.0.fixed().platform;
+        let stretched = platform.unblock(move || cookies.iter().map(stretch).collect()).await;
+        self.0.request(Request::SetAccepted(stretched)).await
     }
 
     /// Changes this node's encryption setting. [`Encryption`] describes the rollout order for a

@@ -118,11 +118,6 @@ impl Registration {
         self.edit(RecordEdit::Put(service.id(&self.id))).await
     }
 
-    /// Returns a second handle that changes the service, but does not deregister it when it is dropped.
-    pub(crate) fn editor(&self) -> Self {
-        Self { channels: self.channels.clone(), id: self.id.clone(), guard: self.guard, kept: true }
-    }
-
     async fn edit(&self, edit: RecordEdit) -> Result<(), ChangeError> {
         let (answer, result) = oneshot::channel();
         let channels = self.channels.upgrade().ok_or(Stopped)?;

@@ -14,7 +14,7 @@ use tracing::Instrument;
 use super::builder::{Builder, StartError, check_bind};
 use super::handle::{Channels, Cluster, FixedSettings, NodeTask};
 use super::messages::MAX_IN_FLIGHT;
-use crate::driver::{Driver, Publisher, Request, State};
+use crate::driver::{Driver, Publisher, Release, Request, State};
 use crate::net::lifelines::Lifelines;
 use crate::net::transport::{Addresses, Transport};
 use crate::platform::Platform;
@@ -125,7 +125,8 @@ impl Builder {
         } else {
             Lifelines::none()
         };
-        let (channels, requests, publisher) = connect(&node, &clock);
+        let (release_sender, releases) = mpsc::unbounded_channel();
+        let (channels, requests, publisher) = connect(&node, &clock, release_sender);
         let fixed = FixedSettings {
             name,
             cluster,
@@ -142,6 +143,7 @@ impl Builder {
             transport,
             lifelines,
             requests,
+            releases,
             siblings,
             seeds,
             require_seeds: self.require_seeds,
@@ -154,7 +156,11 @@ impl Builder {
 }
 
 /// Returns both ends of the channels between the handles and the driver.
-fn connect(node: &Node, clock: &Clock) -> (Channels, mpsc::Receiver<Request>, Publisher) {
+fn connect(
+    node: &Node,
+    clock: &Clock,
+    releases: mpsc::UnboundedSender<Release>,
+) -> (Channels, mpsc::Receiver<Request>, Publisher) {
     let (request_sender, requests) = mpsc::channel(REQUEST_CAPACITY);
     let (snapshots, snapshot_receiver) = latest::channel(Published::of(node, clock, 0));
     let (events, event_receiver) = broadcast::channel(EVENT_CAPACITY);
@@ -164,6 +170,7 @@ fn connect(node: &Node, clock: &Clock) -> (Channels, mpsc::Receiver<Request>, Pu
         Publisher { snapshots, events, messages, clock: clock.clone(), stop_reason: None };
     let channels = Channels {
         requests: request_sender,
+        releases,
         snapshots: snapshot_receiver,
         clock: clock.clone(),
         events: event_receiver,

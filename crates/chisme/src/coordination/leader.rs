@@ -1,164 +1,277 @@
 //! Leader election: runs a job on one node at a time.
 
-use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
+use chisme_proto::{CandidacyCommand, Goal, Grant, Instant, Right};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{sleep, timeout};
 
-use super::bound::{self, BoundConflict, COUNTED_KEY, CoordinationError};
-use super::candidate::{self, PREFIX};
-use super::election::Election;
+use super::participation::Participation;
+use super::quorum::{CoordinationError, Quorum};
 use crate::view::latest;
-use crate::{ChangeError, Cluster, NodeName, Registration, Service, ServiceStatus, Stopped};
+use crate::{Cluster, Stopped, Term};
+
+/// How long a term is kept for a caller that stopped waiting just before the election, for example
+/// to run another branch of its `select!` loop.
+const UNCLAIMED_TERM_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Cluster {
     /// Makes this node a candidate for a job, and waits until it is the leader.
     ///
-    /// `max_candidates` is the maximum number of candidates that can run at once, including extra
-    /// ones during a rollout. The leader needs responses from a majority of that number: 2 of 3, or
-    /// 3 of 4 or 5. Members that are not candidates do not count.
+    /// `quorum` is the maximum number of candidates that can run at once, including extra ones
+    /// during a rollout, or a [`Quorum`] that also sets the lease time. The leader needs votes from
+    /// a majority of that number. Members that are not candidates do not vote.
     ///
     /// ```no_run
-    /// # async fn send_invoices() {}
+    /// # async fn send_invoices(_: chisme::Term) {}
     /// # async fn run(cluster: chisme::Cluster) -> Result<(), chisme::CoordinationError> {
     /// loop {
-    ///     let mut leader = cluster.lead("invoices", 3).await?;
+    ///     let leader = cluster.lead("invoices", 3).await?;
     ///     tokio::select! {
     ///         biased;
     ///         () = leader.lost() => {}
-    ///         () = send_invoices() => {}
+    ///         () = send_invoices(leader.term()) => {}
     ///     }
     /// }
     /// # }
     /// ```
     ///
-    /// Candidates lead in the order in which they reached a majority, and no sooner than 5 s after
-    /// reaching it. So a candidate that restarts or returns from a partition does not preempt the
-    /// leader. See [`Leader`] for the guarantees.
+    /// A new candidacy waits for one lease, 2.5 s by default, before it votes or campaigns. It does
+    /// not preempt a leader. See [`Leader`] for the guarantees.
     ///
-    /// Each candidate registers the service `leader/JOB`, whose only running instance is the
-    /// leader. Dropping the future withdraws the candidacy.
-    ///
-    /// The election runs as a task on the current runtime, so blocking the runtime for a second may
-    /// cost the leadership. While the runtime stays blocked and the node keeps running, no other
-    /// candidate takes over.
+    /// **Not cancel safe.** Dropping the future or the guard withdraws the candidacy, and the next
+    /// call waits for a lease again. In a `select!` loop, use [`candidacy`](Self::candidacy).
     ///
     /// # Errors
-    /// [`CoordinationError`] if `job` is not a valid service name, if `max_candidates` is out of
-    /// range, if this node is already a candidate for the job, or if the node stops.
+    /// As [`candidacy`](Self::candidacy).
     pub async fn lead(
         &self,
         job: &str,
-        max_candidates: usize,
+        quorum: impl Into<Quorum>,
     ) -> Result<Leader, CoordinationError> {
-        let service = Service::new(&format!("{PREFIX}{job}"), 0).status(ServiceStatus::Starting);
-        let service = bound::with_bound(service, max_candidates)?;
-        let registration = self.register(service.clone()).await?;
-        let (sender, mut term) = latest::channel(None);
-        let mut task = JoinSet::new();
-        task.spawn(Election::new(self.clone(), service).run(registration.editor(), sender));
-        while term.get_and_mark().is_none() {
-            if term.changed().await.is_err() {
-                let error = task.join_next().await.and_then(Result::ok);
-                return Err(error.unwrap_or(Stopped.into()).into());
-            }
-        }
-        Ok(Leader { cluster: self.clone(), term, registration, _task: task })
+        Ok(self.candidacy(job, quorum).await?.elected().await?)
     }
 
-    /// Returns the jobs that have candidates in this node's view, sorted by name. Does not block.
-    pub fn jobs(&self) -> Vec<Job> {
-        let snapshot = self.snapshot();
-        let mut names = BTreeSet::new();
-        for member in snapshot.members() {
-            names.extend(member.record.services.values().filter_map(Job::name_of));
-        }
-        let mut jobs = Vec::new();
-        for name in names {
-            let mut line = bound::participants(&snapshot, &format!("{PREFIX}{name}"));
-            line.sort_by_key(|one| candidate::place(one).map_or(u64::MAX, |(ticket, _)| ticket.0));
-            let counted = bound::numbers(&line, COUNTED_KEY).pop_last().unwrap_or(0);
-            jobs.push(Job {
-                name: name.to_owned(),
-                leader: line
-                    .iter()
-                    .rfind(|one| candidate::leads(one))
-                    .map(|one| one.member.name.clone()),
-                majority: bound::largest(&line).max(counted) / 2 + 1,
-                conflict: bound::conflict(&line),
-                candidates: line.into_iter().map(|one| one.member.name).collect(),
-            });
-        }
-        jobs
+    /// Makes this node a voter for a job. It campaigns while you wait on [`Candidacy::elected`].
+    ///
+    /// ```no_run
+    /// # async fn next_request() {}
+    /// # async fn run(cluster: chisme::Cluster) -> Result<(), chisme::CoordinationError> {
+    /// let candidacy = cluster.candidacy("invoices", 3).await?;
+    /// let leader = loop {
+    ///     tokio::select! {
+    ///         leader = candidacy.elected() => break leader?,
+    ///         () = next_request() => {}
+    ///     }
+    /// };
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// `quorum` is as for [`lead`](Self::lead). Dropping the future withdraws the candidacy.
+    ///
+    /// # Errors
+    /// [`CoordinationError`] if `job` is not a valid service name, if the bound or the lease is out
+    /// of range, if this node is already a candidate for the job, or if the node stops.
+    pub async fn candidacy(
+        &self,
+        job: &str,
+        quorum: impl Into<Quorum>,
+    ) -> Result<Candidacy, CoordinationError> {
+        let goal = Goal::Lead(job.to_owned());
+        let participation = Participation::begin(self, goal, quorum.into()).await?;
+        let waits = Arc::default();
+        let grants = participation.grants.clone();
+        let mut task = JoinSet::new();
+        task.spawn(resign_unclaimed_terms(grants, Arc::clone(&waits), participation.resigner()));
+        Ok(Candidacy { participation: Arc::new(participation), waits, _task: task })
     }
 }
 
-/// A guard for one leadership term. Returned by [`Cluster::lead`].
+/// This node's part in the election for a job. Returned by [`Cluster::candidacy`].
 ///
-/// Drop the guard when the work has stopped, and the next candidate takes over immediately. The
+/// A candidacy votes for as long as it exists, even while your runtime is blocked. It campaigns
+/// only while a task waits on [`elected`](Self::elected). So a candidacy that nobody waits on is a
+/// witness, which gives two workers the third vote that failover needs.
+///
+/// The candidacy ends when this value and its [`Leader`] are dropped. It keeps the node running.
+#[derive(Debug)]
+#[must_use = "the node stops voting when this is dropped"]
+pub struct Candidacy {
+    participation: Arc<Participation>,
+    waits: Arc<Mutex<Waits>>,
+    _task: JoinSet<()>,
+}
+
+/// What the calls of [`Candidacy::elected`] have done so far.
+#[derive(Debug, Default)]
+struct Waits {
+    /// The last term that has a guard, or was given back without one.
+    claimed: Option<Term>,
+    /// When the core was last told to campaign.
+    campaigned: Option<Instant>,
+}
+
+impl Waits {
+    /// Returns whether a term was still unclaimed.
+    fn claim(&mut self, term: Term) -> bool {
+        let was_unclaimed = self.claimed < Some(term);
+        self.claimed = self.claimed.max(Some(term));
+        was_unclaimed
+    }
+}
+
+impl Candidacy {
+    /// Campaigns until this node is elected, and returns the guard of the new term. Cancel safe.
+    ///
+    /// Call it again after you have dropped the guard. The candidacy has kept voting, so it does
+    /// not wait for a lease again.
+    ///
+    /// In a `select!` loop, poll it at least every 2 s, and within 70 % of the lease. A term that
+    /// nobody has picked up by then is given back.
+    ///
+    /// # Errors
+    /// [`Stopped`] if the node stops or leaves.
+    pub async fn elected(&self) -> Result<Leader, Stopped> {
+        let mut grants = self.participation.grants.clone();
+        loop {
+            grants.get_and_mark();
+            if let Some(Grant { right: Right::Lead(term), stop_time, .. }) =
+                self.participation.grant()
+                && lock(&self.waits).claim(term)
+            {
+                return Ok(Leader::new(Arc::clone(&self.participation), term, stop_time));
+            }
+            let next_command = self.campaign();
+            if let Ok(Err(_)) = timeout(next_command, grants.changed()).await {
+                return Err(Stopped);
+            }
+        }
+    }
+
+    /// Tells the core to campaign, at most once in each interval. Returns the time until the next
+    /// command.
+    fn campaign(&self) -> Duration {
+        let interval = self.participation.interval();
+        let now = self.participation.cluster.channels().clock.now();
+        let mut waits = lock(&self.waits);
+        if let Some(last) = waits.campaigned
+            && now - last < interval
+        {
+            return interval - (now - last);
+        }
+        waits.campaigned = Some(now);
+        self.participation.try_send(CandidacyCommand::Campaign);
+        interval
+    }
+}
+
+/// Gives back each term that nobody has claimed. With a long lease, the job would otherwise have no
+/// leader for that long.
+async fn resign_unclaimed_terms(
+    mut grants: latest::Receiver<Option<Grant>>,
+    waits: Arc<Mutex<Waits>>,
+    resign: impl Fn(Term),
+) {
+    while grants.changed().await.is_ok() {
+        let Some(Grant { right: Right::Lead(won), .. }) = grants.get_and_mark() else { continue };
+        sleep(UNCLAIMED_TERM_TIMEOUT).await;
+        if lock(&waits).claim(won) {
+            resign(won);
+        }
+    }
+}
+
+fn lock(waits: &Mutex<Waits>) -> MutexGuard<'_, Waits> {
+    waits.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// A guard for one leadership term. Returned by [`Cluster::lead`] and [`Candidacy::elected`].
+///
+/// Drop the guard when the work has stopped, and another candidate takes over immediately. The
 /// guard keeps the node running.
 ///
-/// The term ends when no majority has responded for 2 s. A successor waits until this guard is
-/// dropped, or for 2.5 s after it sees this node down, or for 0.5 s after this node has left. So
-/// stop the work within half a second of [`lost`](Self::lost). Do not end a term with
-/// [`Cluster::deregister`]: the successor would not wait.
+/// The term ends when a majority no longer renews it, or when the node leaves. **Stop the work
+/// within [`stop_time`](Self::stop_time) of [`lost`](Self::lost):** a successor does not wait
+/// longer.
 ///
-/// **Leadership is a hint, not a lock.** A process can freeze between its check and its next write,
-/// and outlive its term. If two leaders would cause harm, your store must reject the older one with
-/// a fencing token, as in the `singleton` example. See the book's page "Guarantees".
+/// A task on the runtime that received the guard requests the renewals. If that runtime hangs for
+/// more than 40 % of a lease, or shuts down, the term may end.
+///
+/// A process can freeze between its check and its next write, and outlive its term. If that write
+/// would cause harm, send [`term`](Self::term) with it, and let your store reject older terms. See
+/// the book's pages "Leader election and sharding" and "Guarantees".
 #[derive(Debug)]
 #[must_use = "the node resigns when this is dropped"]
 pub struct Leader {
-    cluster: Cluster,
-    /// The end of the term, which moves with the lease.
-    term: latest::Receiver<Option<Instant>>,
-    registration: Registration,
-    _task: JoinSet<ChangeError>,
+    participation: Arc<Participation>,
+    term: Term,
+    stop_time: Duration,
+    /// A renewal may arrive just after a caller has seen the term end. The term stays lost then.
+    is_lost: Arc<AtomicBool>,
+    _renewals: JoinSet<()>,
 }
 
 impl Leader {
+    fn new(participation: Arc<Participation>, term: Term, stop_time: Duration) -> Self {
+        let is_lost = Arc::<AtomicBool>::default();
+        let mut renewals = JoinSet::new();
+        let has_ended = Arc::clone(&is_lost);
+        renewals.spawn(participation.repeat(CandidacyCommand::Renew(term), has_ended));
+        Self { participation, term, stop_time, is_lost, _renewals: renewals }
+    }
+
+    /// Returns the number of this term, which is the fencing token.
+    ///
+    /// It is higher than the terms of all earlier leaders of the job, provided that the
+    /// candidates' clocks agree within a third of the lease. Even with wrong clocks it is higher
+    /// than the previous term, if a voter of that term helps to elect this one.
+    pub const fn term(&self) -> Term {
+        self.term
+    }
+
     /// Returns whether this node is still the leader. Once false, it stays false. Does not block.
     pub fn is_held(&self) -> bool {
-        // A node that begins to leave has no services any more.
-        let is_registered = self.cluster.record().services.contains_key(self.registration.id());
-        is_registered && self.term.get().is_some_and(|end| Instant::now() < end)
+        !self.time_left().is_zero()
+    }
+
+    /// Returns how long the term lasts if it is not renewed again, or zero if it has ended.
+    pub fn time_left(&self) -> Duration {
+        let participation = &self.participation;
+        let left = match participation.grants.get() {
+            Some(grant) if grant.right == Right::Lead(self.term) => participation.time_left(&grant),
+            _ => Duration::ZERO,
+        };
+        let was_lost = self.is_lost.fetch_or(left.is_zero(), Ordering::SeqCst);
+        if was_lost { Duration::ZERO } else { left }
+    }
+
+    /// Returns how long the work may go on after the term has ended: a fifth of the lease.
+    pub const fn stop_time(&self) -> Duration {
+        self.stop_time
     }
 
     /// Waits until this node loses the leadership. Cancel safe.
-    pub async fn lost(&mut self) {
-        let mut leaders = self.cluster.watch(self.registration.id());
-        while let Some(end) = self.term.get_and_mark()
-            && self.is_held()
-        {
-            tokio::select! {
-                biased;
-                Ok(()) = self.term.changed() => {}
-                Some(_) = leaders.next() => {}
-                () = sleep_until(end) => {}
+    pub async fn lost(&self) {
+        let participation = &self.participation;
+        let mut grants = participation.grants.clone();
+        loop {
+            grants.get_and_mark();
+            let left = self.time_left();
+            if left.is_zero() {
+                return;
             }
+            // Timers stand still during a suspend, so one long sleep could end too late.
+            _ = timeout(left.min(participation.interval()), grants.changed()).await;
         }
     }
 }
 
-/// The election for one job, as one node sees it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Job {
-    /// The name that was given to [`Cluster::lead`].
-    pub name: String,
-    /// The member that most recently announced itself as the leader, if it is up.
-    pub leader: Option<NodeName>,
-    /// The candidates that are up, in the order in which they would lead.
-    pub candidates: Vec<NodeName>,
-    /// How many candidates a leader needs, itself included.
-    pub majority: usize,
-    /// The misconfiguration of `max_candidates`, if any.
-    pub conflict: Option<BoundConflict>,
-}
-
-impl Job {
-    /// Returns the job name, if this service represents a candidate.
-    pub fn name_of(service: &Service) -> Option<&str> {
-        service.name.strip_prefix(PREFIX)
+impl Drop for Leader {
+    fn drop(&mut self) {
+        let resign = self.participation.resigner();
+        resign(self.term);
     }
 }

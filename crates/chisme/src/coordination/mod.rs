@@ -1,33 +1,16 @@
-//! Leader election and key ownership. They use only services and pings, and add nothing to the protocol.
+//! Leader election and key ownership. The core does the voting, on the node's thread. This module
+//! is the API, and confirms from the application's runtime that the application still runs.
 //!
 //! | module | subject |
 //! |---|---|
-//! | `bound` | the number of participants on which the quorum is based |
-//! | `quorum` | whether a majority of them answers this node: its lease |
-//! | `candidate` | how a candidate for a job appears as a service |
-//! | `election` | the candidate queue, and when its head may lead |
-//! | `leader`, `owners` | the API |
+//! | `quorum` | the settings and errors of both features |
+//! | `participation` | the handle to one candidacy of the core, and the task that keeps it alive |
+//! | `leader` | candidacies for a job, and the guard of a term |
+//! | `jobs` | the list of all elections in the cluster |
+//! | `owners` | the keys of a service |
 
-pub(crate) mod bound;
-mod candidate;
-mod election;
+pub(crate) mod jobs;
 pub(crate) mod leader;
 pub(crate) mod owners;
-mod quorum;
-
-#[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use super::{bound, candidate, quorum};
-
-    /// Nodes of different releases take part in one election, so a change here needs a new protocol version.
-    #[test]
-    fn candidacy_encoding_and_lease_are_frozen() {
-        assert_eq!(candidate::PREFIX, "leader/");
-        assert_eq!(candidate::TICKET_KEY, "ticket");
-        assert_eq!(bound::BOUND_KEY, "max_participants");
-        assert_eq!(bound::COUNTED_KEY, "counted");
-        assert_eq!(quorum::LEASE, Duration::from_secs(2));
-    }
-}
+mod participation;
+pub(crate) mod quorum;

@@ -1,19 +1,24 @@
-//! Key ownership: shards keys across the instances of a service, while a majority of them responds.
+//! Key ownership: shards keys across the instances of a service, with at most one owner for each
+//! key.
 
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use chisme_proto::{CandidacyCommand, Claim, Goal, OwnClaim, Participant, Right, Subject};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
 
-use super::bound::{self, BOUND_KEY, BoundConflict, COUNTED_KEY, CoordinationError};
-use super::quorum::{LEASE, Quorum, TICK};
-use crate::view::latest;
-use crate::{ChangeError, Cluster, Instance, Registration, Service, ServiceWatch, Stopped, select};
+use super::participation::Participation;
+use super::quorum::{CoordinationError, Quorum, participants};
+use crate::{
+    ChangeError, Cluster, Instance, QuorumConflict, Registration, Service, Stopped, select,
+};
 
 impl Cluster {
-    /// Registers a service and shards keys across its running instances, with [`select::owner`].
+    /// Registers a service, and shards keys across the running instances that have called this
+    /// method.
     ///
-    /// `max_instances` is the maximum number of members that can run the service at once, including
-    /// extra ones during a rollout. An instance owns keys only while a majority of that number
-    /// responds to it.
+    /// `quorum` is the maximum number of members that can run the service at once, including extra
+    /// ones during a rollout, or a [`Quorum`] that also sets the lease time. An instance owns keys
+    /// only while a majority of that number answers it.
     ///
     /// ```no_run
     /// # async fn run(cluster: chisme::Cluster) -> Result<(), chisme::CoordinationError> {
@@ -25,134 +30,174 @@ impl Cluster {
     /// # }
     /// ```
     ///
-    /// A task runs on the current runtime until the returned guard is dropped, which also
-    /// deregisters the service.
+    /// In a healthy cluster, each key goes to the instance that [`select::owner`] chooses.
+    ///
+    /// A task on the current runtime renews the lease. If that runtime hangs or shuts down, the
+    /// keys move to other instances. Dropping the future deregisters the service.
     ///
     /// # Errors
-    /// [`CoordinationError`] if `max_instances` is out of range, or as [`register`](Self::register).
+    /// [`CoordinationError`] if the bound or the lease is out of range, if this node already owns
+    /// keys of a service with this name, or as [`register`](Self::register).
     pub async fn own_keys(
         &self,
         service: Service,
-        max_instances: usize,
+        quorum: impl Into<Quorum>,
     ) -> Result<Owners, CoordinationError> {
         let name = service.name.clone();
-        let registration = self.register(bound::with_bound(service, max_instances)?).await?;
-        let (sender, lease) = latest::channel(None);
-        let mut task = JoinSet::new();
-        task.spawn(keep_lease(self.clone(), name.clone(), registration.editor(), sender));
-        Ok(Owners {
-            cluster: self.clone(),
-            instances: self.watch(&name),
-            service: name,
-            registration,
-            lease,
-            had_majority: false,
-            _task: task,
-        })
+        let hash_seed = select::instance_seed(self.name(), &service);
+        let goal = Goal::OwnKeys { service: name.clone(), instance: service.id.clone(), hash_seed };
+        let participation = Participation::begin(self, goal, quorum.into()).await?;
+        let registration = self.register(service).await?;
+        let mut renewals = JoinSet::new();
+        renewals.spawn(participation.repeat(CandidacyCommand::Campaign, Arc::default()));
+        let shared =
+            Shared { service: name, hash_seed, participation, registration, _renewals: renewals };
+        Ok(Owners { shared: Arc::new(shared), seen: Mutex::default() })
     }
 }
 
-/// Publishes the end of the lease, once it has lasted for a while. Until then, the other instances give up the keys of this
-/// one, and this one learns of all others.
-async fn keep_lease(
-    cluster: Cluster,
-    service: String,
-    registration: Registration,
-    lease: latest::Sender<Option<Instant>>,
-) {
-    let mut quorum = Quorum::new(cluster.clone(), service);
-    let mut since = None;
-    while cluster.snapshot().local().state.is_up() {
-        let now = Instant::now();
-        let end = quorum.update(&cluster.snapshot(), now);
-        since = end.and(since.or(Some(now)));
-        let is_settled = since.is_some_and(|since| now - since >= LEASE);
-        lease.modify(|published| *published = end.filter(|_| is_settled));
-        publish_count(&cluster, &registration, quorum.counted).await;
-        sleep(TICK).await;
-    }
-}
-
-/// Tells instances that start later of a number above the bound.
-async fn publish_count(cluster: &Cluster, registration: &Registration, counted: usize) {
-    let Some(service) = cluster.record().services.get(registration.id()).cloned() else { return };
-    let published = service.metadata.get(COUNTED_KEY).or(service.metadata.get(BOUND_KEY));
-    if published != Some(&counted.to_string()) {
-        // If the record has no room, this instance still counts right.
-        _ = registration.update(service.metadata(COUNTED_KEY, &counted.to_string())).await;
-    }
-}
-
-/// Reports which keys this instance owns. Returned by [`Cluster::own_keys`]. Keeps the node
-/// running.
+/// Reports which keys this instance owns. Returned by [`Cluster::own_keys`].
 ///
-/// An instance that starts or returns from a partition takes over its keys 2 s after it reaches a
-/// majority. Until then, those keys have no owner. Two instances can own the same key while their
-/// views differ. See the book's page "Guarantees".
+/// No key has two owners at once, under the conditions on the book's page "Guarantees". In
+/// exchange, a key has no owner for about one lease, 2.5 s by default, after its owner has started
+/// or crashed.
+///
+/// Clones are cheap, and refer to the same instance. Dropping the last clone deregisters the
+/// service, and hands its keys over immediately. Each clone keeps the node running.
 #[derive(Debug)]
 #[must_use = "the service is deregistered when this is dropped"]
 pub struct Owners {
-    cluster: Cluster,
+    shared: Arc<Shared>,
+    /// What [`changed`](Self::changed) has last reported through this clone.
+    seen: Mutex<Option<Assignment>>,
+}
+
+#[derive(Debug)]
+struct Shared {
     service: String,
+    hash_seed: u64,
+    participation: Participation,
     registration: Registration,
-    lease: latest::Receiver<Option<Instant>>,
-    /// What [`changed`](Self::changed) has seen last.
-    instances: ServiceWatch,
-    had_majority: bool,
-    _task: JoinSet<()>,
+    _renewals: JoinSet<()>,
+}
+
+/// Everything that [`Owners::owner`] depends on.
+#[derive(Clone, Debug, PartialEq)]
+struct Assignment {
+    right: Option<Right>,
+    instances: Vec<Instance>,
+}
+
+/// Who serves a key.
+enum Winner {
+    ThisInstance,
+    Other(Claim),
 }
 
 impl Owners {
     /// Returns whether this instance owns a key. Does not block.
     pub fn owns(&self, key: impl AsRef<[u8]>) -> bool {
-        let Some(owner) = self.owner(key) else { return false };
-        owner.member.is_local && owner.service.id == self.registration.id()
+        matches!(self.winner(key.as_ref()), Some(Winner::ThisInstance))
     }
 
-    /// Returns the instance that requests for this key should go to, or `None` if this instance has
-    /// no majority or no instance is running.
+    /// Returns the instance that requests for this key should go to. Does not block.
+    ///
+    /// Returns `None` if this instance has no majority, or knows that the key has no owner at the
+    /// moment. An instance that has just started may still refuse the request.
     pub fn owner(&self, key: impl AsRef<[u8]>) -> Option<Instance> {
-        let instances = self.cluster.snapshot().instances(&self.service);
-        select::owner(&instances, key).filter(|_| self.has_majority()).cloned()
+        let hash_seed = match self.winner(key.as_ref())? {
+            Winner::ThisInstance => self.shared.hash_seed,
+            Winner::Other(claim) => claim.hash_seed,
+        };
+        let mut instances = self.instances().into_iter();
+        instances.find(|one| select::instance_seed(&one.member.name, &one.service) == hash_seed)
     }
 
-    /// Returns whether a majority has been responding to this instance for at least 2 s.
+    fn winner(&self, key: &[u8]) -> Option<Winner> {
+        let Right::AssignKeys { claims, own } = self.right()? else { return None };
+        let claim = claims.iter().max_by_key(|one| (select::score(one.hash_seed, key), one.id))?;
+        if own == OwnClaim::Settled(claim.id) {
+            return Some(Winner::ThisInstance);
+        }
+        // This instance's claim has not settled, or an earlier process with this name made the
+        // claim.
+        if claim.hash_seed == self.shared.hash_seed {
+            return None;
+        }
+        Some(Winner::Other(*claim))
+    }
+
+    /// Returns whether a majority answers this instance, and has let it take over its keys if it is
+    /// running.
     pub fn has_majority(&self) -> bool {
-        self.lease.get().is_some_and(|end| Instant::now() < end)
+        matches!(self.right(), Some(Right::AssignKeys { own, .. }) if own != OwnClaim::Settling)
     }
 
-    /// Returns the misconfiguration of `max_instances`, if any. The node also logs it as a warning.
-    pub fn conflict(&self) -> Option<BoundConflict> {
-        bound::conflict(&bound::participants(&self.cluster.snapshot(), &self.service))
+    /// Returns the misconfiguration of the bound or the lease, if any. The node also logs it as a
+    /// warning.
+    pub fn conflict(&self) -> Option<QuorumConflict> {
+        let snapshot = self.cluster().snapshot();
+        let (_, all) = participants(&snapshot, &Subject::Keys(self.shared.service.clone()));
+        Participant::conflict(&all)
     }
 
-    /// Waits until key ownership may have changed. The first call returns immediately. Cancel safe.
+    /// Waits until key ownership may have changed since the last call on this clone returned. The
+    /// first call returns immediately. Cancel safe.
+    ///
+    /// Give each task that waits for changes its own clone.
     ///
     /// # Errors
-    /// [`Stopped`] if the node has stopped.
-    pub async fn changed(&mut self) -> Result<(), Stopped> {
+    /// [`Stopped`] if the node has stopped or is leaving.
+    pub async fn changed(&self) -> Result<(), Stopped> {
+        let seen = self.seen().clone();
+        let mut grants = self.shared.participation.grants.clone();
+        let mut snapshots = self.cluster().channels().snapshots.clone();
         loop {
-            self.lease.get_and_mark();
-            if self.has_majority() != self.had_majority {
-                self.had_majority = !self.had_majority;
+            grants.get_and_mark();
+            snapshots.get_and_mark();
+            let present = Some(Assignment { right: self.right(), instances: self.instances() });
+            if present != seen {
+                *self.seen() = present;
                 return Ok(());
             }
-            tokio::select! {
+            let woken = tokio::select! {
                 biased;
-                instances = self.instances.next() => return instances.map(drop).ok_or(Stopped),
-                Ok(()) = self.lease.changed() => {}
-            }
+                result = grants.changed() => result,
+                result = snapshots.changed() => result,
+            };
+            woken.map_err(|_| Stopped)?;
         }
     }
 
-    /// Hands all keys over to the other instances.
+    /// Hands all keys over to the other instances, immediately.
     ///
-    /// This instance still counts towards their majority and still tracks the owners, so it can
-    /// transfer its data.
+    /// This instance still votes and still tracks the owners, so it can transfer its data.
     ///
     /// # Errors
     /// As [`Registration::drain`].
     pub async fn drain(&self) -> Result<(), ChangeError> {
-        self.registration.drain().await
+        self.shared.registration.drain().await
+    }
+
+    fn right(&self) -> Option<Right> {
+        Some(self.shared.participation.grant()?.right)
+    }
+
+    fn instances(&self) -> Vec<Instance> {
+        self.cluster().snapshot().instances(&self.shared.service)
+    }
+
+    fn cluster(&self) -> &Cluster {
+        &self.shared.participation.cluster
+    }
+
+    fn seen(&self) -> MutexGuard<'_, Option<Assignment>> {
+        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Clone for Owners {
+    fn clone(&self) -> Self {
+        Self { shared: Arc::clone(&self.shared), seen: Mutex::new(self.seen().clone()) }
     }
 }

@@ -5,6 +5,7 @@
 //!
 //! `requests` handles the calls of a `Cluster`, and `publishing` sends snapshots and events back.
 
+mod grants;
 mod publishing;
 mod requests;
 mod seed_warnings;
@@ -17,15 +18,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chisme_proto::{
-    Command, ContactReport, Cookie, Event as NodeEvent, Input, KeyId, MemberKeys, Node, NotReady,
-    Output, ProbeId, PublishError, RecordError, RequestId, SeedPort, Sibling,
+    Command, ContactReport, Cookie, Event as NodeEvent, Input, Instant, KeyId, MemberKeys, Node,
+    NotReady, Output, ProbeId, PublishError, RecordError, RequestId, SeedPort, Sibling,
 };
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tracing::Instrument;
 
+use self::grants::Grants;
 pub(crate) use self::publishing::Publisher;
-pub(crate) use self::requests::Request;
+pub(crate) use self::requests::{Release, Request};
 use self::seed_warnings::SeedWarnings;
 use self::service_owners::ServiceOwners;
 use crate::net::lifelines::{FirstBytes, LifelineEvent, Lifelines};
@@ -67,6 +69,7 @@ pub(crate) struct Driver {
     pub(crate) transport: Box<dyn Transport>,
     pub(crate) lifelines: Lifelines,
     pub(crate) requests: mpsc::Receiver<Request>,
+    pub(crate) releases: mpsc::UnboundedReceiver<Release>,
     pub(crate) siblings: Option<watch::Receiver<Vec<Sibling>>>,
     pub(crate) seeds: Arc<Seeds>,
     pub(crate) require_seeds: bool,
@@ -102,6 +105,9 @@ pub(crate) struct State {
     published: BTreeMap<RequestId, oneshot::Sender<Result<(), PublishError>>>,
     key_changes: BTreeMap<RequestId, oneshot::Sender<Vec<MemberKeys>>>,
     owners: ServiceOwners,
+    grants: Grants,
+    /// The node's next timeout, by its own clock and by that of the runtime.
+    next_timeout: Option<(Instant, tokio::time::Instant)>,
     last_request: u64,
     blocked: BTreeSet<SocketAddr>,
     dropped_blocked: u64,
@@ -118,6 +124,7 @@ enum Wake {
     Readable,
     Due,
     Request(Request),
+    Release(Release),
     /// `stop` was called, or the last handle was dropped.
     Stop,
     /// A probe has ended. The member's host may have responded with an ICMP error.
@@ -160,7 +167,12 @@ impl Driver {
                     self.drain_outputs();
                 }
                 Wake::Request(request) => self.handle_request(request),
-                Wake::Stop => _ = self.publisher.stop_reason.get_or_insert(StopReason::Stopped),
+                Wake::Release(release) => self.handle_release(release),
+                Wake::Stop => {
+                    // A guard may have been the last handle.
+                    self.handle_releases();
+                    self.publisher.stop_reason.get_or_insert(StopReason::Stopped);
+                }
                 Wake::Seeds(found) => {
                     // The system clock may have been adjusted since the last look-up.
                     self.input(Input::Command(Command::SetClock(self.platform.unix_millis())));
@@ -197,7 +209,7 @@ impl Driver {
     }
 
     async fn wait(&mut self, stop: &latest::Receiver<()>) -> Wake {
-        let node_due = self.node.poll_timeout().map(|at| self.clock.to_tokio(at));
+        let node_due = self.next_timeout();
         let warning_due = self.state.seed_warnings.due();
         let due = [node_due, warning_due].into_iter().flatten().min();
         let timer = async {
@@ -227,10 +239,26 @@ impl Driver {
             }
             Some(saved) = self.state.saving.join_next() => Wake::Saved(saved.unwrap_or_default()),
             siblings = changed(&mut self.siblings) => Wake::Siblings(siblings),
+            Some(release) = self.releases.recv() => Wake::Release(release),
             Some(request) = self.requests.recv() => Wake::Request(request),
             () = self.transport.readable() => Wake::Readable,
             () = timer => Wake::Due,
         }
+    }
+
+    /// Returns when the node's next timeout is due, by the clock of the runtime. The last
+    /// conversion is reused, because each new deadline costs the alarm a system call.
+    fn next_timeout(&mut self) -> Option<tokio::time::Instant> {
+        let due = self.node.poll_timeout()?;
+        if let Some((known, converted)) = self.state.next_timeout
+            && known == due
+            && self.platform.now() < converted.into_std()
+        {
+            return Some(converted);
+        }
+        let converted = self.clock.to_tokio(due);
+        self.state.next_timeout = Some((due, converted));
+        Some(converted)
     }
 
     /// Reads the datagrams that have arrived. Returns false if the socket itself failed.
@@ -328,6 +356,13 @@ impl Driver {
                         let _ = answer.send(result);
                     }
                 }
+                Output::CandidacyBegun { candidacy, result } => {
+                    // Publish first: `jobs` must list the candidacy when the caller gets the
+                    // answer.
+                    self.publish();
+                    self.state.grants.begun(candidacy, result);
+                }
+                Output::Granted { candidacy, grant } => self.state.grants.publish(candidacy, grant),
                 Output::StateChanged(_) => self.publish_state(),
                 Output::Received(missed @ chisme_proto::Received::Missed) => {
                     // Deliver first: a task that subscribes when it sees the join must not get the `Missed` of the join.

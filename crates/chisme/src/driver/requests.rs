@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chisme_proto::{
-    Command, Contact, ContactReport, Encryption, Input, KeyChange, KeyRing, MemberKeys,
-    MemberState, NodeName, PublishError, RecordEdit, RecordError, RequestId,
+    CandidacyCommand, CandidacyError, CandidacyId, Command, Contact, ContactReport, Encryption,
+    Grant, Input, KeyChange, KeyRing, MemberKeys, MemberState, NodeName, PublishError, RecordEdit,
+    RecordError, RequestId, StretchedCookie, Term,
 };
 use tokio::sync::oneshot;
 
@@ -14,6 +15,7 @@ use super::Driver;
 use crate::driver::service_owners::GuardId;
 use crate::net::transport::Addresses;
 use crate::seed::Seeds;
+use crate::view::latest;
 use crate::view::status::{KeyUse, Status};
 
 /// The maximum number of blocked addresses.
@@ -39,9 +41,17 @@ pub(crate) enum Request {
         data: Vec<u8>,
         answer: oneshot::Sender<Result<(), PublishError>>,
     },
+    /// `command` is `Begin`.
+    BeginCandidacy {
+        id: CandidacyId,
+        command: CandidacyCommand,
+        grants: latest::Sender<Option<Grant>>,
+        answer: oneshot::Sender<Result<(), CandidacyError>>,
+    },
+    Candidacy(CandidacyId, CandidacyCommand),
     Leave,
     SetKeys(Box<KeyRing>),
-    AcceptKey(Box<KeyRing>),
+    SetAccepted(Vec<StretchedCookie>),
     Encrypt(Encryption),
     ChangeKeys {
         change: KeyChange,
@@ -60,8 +70,18 @@ pub(crate) enum Request {
     },
 }
 
+/// Reports that a guard was dropped. Releases have their own queue, because `drop` cannot wait for
+/// room, and a later request must not overtake them. It holds at most one entry for each guard.
+#[derive(Debug)]
+pub(crate) enum Release {
+    Term(CandidacyId, Term),
+    Candidacy(CandidacyId),
+}
+
 impl Driver {
     pub(super) fn handle_request(&mut self, request: Request) {
+        // The caller may have dropped a guard just before this request.
+        self.handle_releases();
         self.state.last_request += 1;
         let id = RequestId(self.state.last_request);
         let command = match request {
@@ -83,14 +103,26 @@ impl Driver {
                 self.state.published.insert(id, answer);
                 Command::Publish { request: id, topic, data }
             }
+            // The caller has dropped its future, and its release may have come first.
+            Request::BeginCandidacy { answer, .. } if answer.is_closed() => return,
+            Request::BeginCandidacy { id, command, grants, answer } => {
+                self.state.grants.open(id, grants, answer);
+                Command::Candidacy(id, command)
+            }
+            Request::Candidacy(id, command) => {
+                // Terms come from the time of day, which may have been corrected since the start.
+                self.input(Input::Command(Command::SetClock(self.platform.unix_millis())));
+                Command::Candidacy(id, command)
+            }
             Request::Forget(name) => Command::Forget(name),
             Request::Leave => {
                 // Before any peer hears of it, and takes over.
                 let snapshots = &self.publisher.snapshots;
                 snapshots.modify(|published| published.withdraw(MemberState::Left, &self.clock));
+                self.state.grants.close_all();
                 Command::Leave
             }
-            Request::AcceptKey(keys) => Command::AcceptKey(*keys),
+            Request::SetAccepted(cookies) => Command::SetAccepted(cookies),
             Request::SetKeys(keys) => {
                 if self.save_cookie.is_some() {
                     // The caller took this cookie from where the next start finds it, so it counts as saved.
@@ -119,6 +151,24 @@ impl Driver {
             Request::Status { answer } => {
                 let _ = answer.send(self.status());
                 return;
+            }
+        };
+        self.input(Input::Command(command));
+    }
+
+    /// Handles the releases that have arrived.
+    pub(super) fn handle_releases(&mut self) {
+        while let Ok(release) = self.releases.try_recv() {
+            self.handle_release(release);
+        }
+    }
+
+    pub(super) fn handle_release(&mut self, release: Release) {
+        let command = match release {
+            Release::Term(id, term) => Command::Candidacy(id, CandidacyCommand::Resign(term)),
+            Release::Candidacy(id) => {
+                self.state.grants.close(id);
+                Command::Candidacy(id, CandidacyCommand::Withdraw)
             }
         };
         self.input(Input::Command(command));
@@ -156,6 +206,7 @@ impl Driver {
         for key in &node.keys {
             keys.push(KeyUse {
                 id: key.id,
+                role: key.role,
                 seals: key.seals,
                 encrypts: key.encrypts,
                 last_used: key.last_used.map(|at| self.clock.time_of_day(at)),

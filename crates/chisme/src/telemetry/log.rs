@@ -110,6 +110,10 @@ fn rejected(from: std::net::SocketAddr, reason: Rejection, count: u64) {
             %from, %reason, count,
             "{count} {noun} from {ip} without encryption, which this node requires: enable encryption on the sender"
         ),
+        Rejection::KeyChangeRefused => tracing::warn!(
+            %from, %reason, count,
+            "{count} {noun} from {ip} tried to change the keys with an old cookie, and had no effect"
+        ),
         _ => tracing::warn!(
             %from, %reason, count,
             "{count} {noun} from {ip} dropped: malformed, or not chisme traffic"

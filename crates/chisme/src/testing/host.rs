@@ -43,6 +43,11 @@ pub(super) trait Link: Debug + Send + Sync + 'static {
     /// Returns the address of the host with this name.
     fn look_up<'a>(&'a self, host: &'a str) -> BoxFuture<'a, Option<IpAddr>>;
 
+    /// Returns the speed of this host's monotonic clock, relative to the true time.
+    fn clock_rate(&self) -> f64 {
+        1.0
+    }
+
     /// Hands over the task of a node on this host, for a network that ends processes itself.
     fn adopt(&self, _node: AbortHandle) {}
 }
@@ -60,6 +65,7 @@ impl Host {
         key[8..16].copy_from_slice(&elapsed.as_nanos().to_le_bytes()[..8]);
         key[16..].copy_from_slice(&ip.octets());
         Self(Arc::new(Simulated {
+            clock_rate: link.clock_rate(),
             link: Arc::new(link),
             runtime: Handle::current(),
             created: tokio::time::Instant::now().into_std(),
@@ -73,6 +79,7 @@ impl Host {
 struct Simulated {
     link: Arc<dyn Link>,
     runtime: Handle,
+    clock_rate: f64,
     /// The same moment by both clocks.
     created: Instant,
     created_at: SystemTime,
@@ -103,6 +110,10 @@ impl Platform for Simulated {
         // Under turmoil each host has a clock of its own, and a test may call a handle from anywhere.
         let _runtime = self.runtime.enter();
         tokio::time::Instant::now().into_std()
+    }
+
+    fn uptime(&self) -> Duration {
+        (self.now() - self.created).mul_f64(self.clock_rate)
     }
 
     fn time_of_day(&self) -> SystemTime {

@@ -14,7 +14,8 @@ use crate::platform::Platform;
 #[derive(Clone, Debug)]
 pub(crate) struct Clock {
     platform: Arc<dyn Platform>,
-    start: std::time::Instant,
+    /// The uptime of the host at the start.
+    start: Duration,
     start_of_day: SystemTime,
     /// The round-trip times and random numbers of the members in the view.
     pub(crate) context: NodeContext,
@@ -24,12 +25,12 @@ pub(crate) struct Clock {
 
 impl Clock {
     pub(crate) fn start(platform: Arc<dyn Platform>, context: NodeContext) -> Self {
-        let (start, start_of_day) = (platform.now(), platform.time_of_day());
+        let (start, start_of_day) = (platform.uptime(), platform.time_of_day());
         Self { platform, start, start_of_day, context, heard: Arc::default() }
     }
 
     pub(crate) fn now(&self) -> Instant {
-        let elapsed = self.platform.now() - self.start;
+        let elapsed = self.platform.uptime().saturating_sub(self.start);
         Instant::from_nanos(u64::try_from(elapsed.as_nanos()).unwrap_or(u64::MAX))
     }
 
@@ -45,7 +46,8 @@ impl Clock {
 
     /// Converts `at` for the timers of the node's runtime.
     pub(crate) fn to_tokio(&self, at: Instant) -> tokio::time::Instant {
-        (self.start + Duration::from_nanos(at.as_nanos())).into()
+        let wait = at - self.now();
+        (self.platform.now() + wait).into()
     }
 
     pub(crate) fn time_of_day(&self, at: Instant) -> SystemTime {

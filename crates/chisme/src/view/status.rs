@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use chisme_proto::{KeyId, NodeStatus};
+use chisme_proto::{KeyId, KeyRole, NodeStatus};
 
 use crate::seed::SeedStatus;
 
@@ -34,6 +34,8 @@ pub struct Status {
 pub struct KeyUse {
     /// The key id.
     pub id: KeyId,
+    /// What the holders of the key may do.
+    pub role: KeyRole,
     /// Whether this node seals outgoing datagrams with the key.
     pub seals: bool,
     /// Whether this node also encrypts those datagrams.

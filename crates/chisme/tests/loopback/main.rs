@@ -4,6 +4,7 @@ mod addresses;
 mod crashes;
 mod events;
 mod health;
+mod hung_runtime;
 mod lifecycle;
 mod messages;
 mod services;

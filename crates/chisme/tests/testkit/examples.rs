@@ -109,7 +109,7 @@ async fn shard_owners_divide_all_shards() {
     };
     assert_eq!(owned(&outputs), 64);
     network.kill("c");
-    sleep(secs(1)).await;
+    sleep(secs(3)).await;
     assert_eq!(owned(&outputs[..2]), 64);
 }
 
@@ -122,13 +122,16 @@ async fn singleton_moves_to_the_majority() {
     })
     .await;
     let mut hosts = vec!["a", "b", "c"];
-    let old = outputs.iter().position(|output| !output.take().is_empty()).expect("one works");
+    let lines = outputs.each_ref().map(|output| output.take().pop());
+    let old = lines.iter().position(Option::is_some).expect("one works");
+    let token = |line: &str| line.rsplit(' ').next()?.parse::<u64>().ok();
+    let old_token = lines[old].as_deref().and_then(token).expect("it has a token");
     let isolated = hosts.remove(old);
     network.partition(&[isolated], &hosts);
     sleep(secs(15)).await;
     assert!(outputs[old].last().ends_with("stops: it is not the leader any more"));
     let last_lines: Vec<String> = outputs.iter().filter_map(|output| output.take().pop()).collect();
-    assert!(matches!(&last_lines[..], [line] if line.ends_with("with token 2")), "{last_lines:?}");
+    assert!(matches!(&last_lines[..], [line] if token(line) > Some(old_token)), "{last_lines:?}");
 }
 
 /// The command is a real process, so the time is not paused.

@@ -120,9 +120,6 @@ pub(crate) enum Refusal {
         "{MAX_LEASES} programs already hold a lease on {0}: use --id to register another instance"
     )]
     TooManyLeases(String),
-    /// A change of a candidate's service would let a successor begin before the leader has stopped.
-    #[error("{0} is reserved for leader election: use `chisme run --leader`")]
-    Reserved(String),
     // Some clients register their service again when they read these words of Consul.
     #[error("CheckID {0:?} does not have associated TTL: this agent has no such check")]
     UnknownCheck(String),

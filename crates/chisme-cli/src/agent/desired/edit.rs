@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use chisme::{Job, Record, Service, ServiceStatus};
+use chisme::{Record, Service, ServiceStatus};
 
 use super::change::{Change, MAX_CHECKS, NewCheck, OtherChecks, Refusal, Scope, StatusLifetime};
 use super::check::{Check, CheckDefinition, CheckKind, CheckResult, Health};
@@ -142,7 +142,6 @@ impl DesiredState {
         lifetime: StatusLifetime,
         owner: Option<&str>,
     ) -> Result<(), Refusal> {
-        refuse_candidate(id)?;
         let service = self.entry(id);
         if owner.is_some_and(|owner| !service.has_only_owner(owner)) {
             return Err(Refusal::NotOnlyOwner(id.to_owned()));
@@ -159,7 +158,6 @@ impl DesiredState {
     }
 
     fn deregister(&mut self, id: &str, owner: Option<&str>) -> Result<(), Refusal> {
-        refuse_candidate(id)?;
         let service = self.entry(id);
         if let Some(owner) = owner {
             if !service.release(owner) {
@@ -276,8 +274,6 @@ impl DesiredState {
             // Any registration may become the active one.
             let mut largest = Record::default();
             for registration in &service.registrations {
-                refuse_candidate(&registration.definition.name)?;
-                refuse_candidate(&registration.definition.id)?;
                 let alone = Record::default().with_service(registration.definition.clone());
                 if service.registrations.len() > 1 {
                     alone.check()?;
@@ -308,11 +304,4 @@ fn maintenance(scope: &Scope, reason: String) -> NewCheck {
     definition.name = name.to_owned();
     definition.notes = reason;
     NewCheck { definition, health: Health::Critical }
-}
-
-fn refuse_candidate(name: &str) -> Result<(), Refusal> {
-    match Job::name_of(&Service::new(name, 0)) {
-        Some(_) => Err(Refusal::Reserved(name.to_owned())),
-        None => Ok(()),
-    }
 }

@@ -13,24 +13,19 @@ pub(crate) const FAILURE_KEY: &str = "check";
 /// The maximum length of that reason, in characters. It travels to all members.
 const MAX_REASON_CHARS: usize = 120;
 
-/// The bytes that encode the lengths of a metadata key and a reason, at most.
-const LENGTH_BYTES: usize = 4;
-
-/// Details are added up to this size. The candidates of leader elections need room, too.
-const MAX_DETAILED_BYTES: usize = MAX_RECORD_BYTES - 1_024;
-
-/// How much a record says about the checks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Detail {
-    /// Also the reasons of failures, and the addresses that probes have found, as far as they fit.
-    Full,
-    /// The size of this record does not depend on the results of the checks.
-    StatusOnly,
-}
+/// The bytes that encode the lengths of a metadata key, a reason and the longer map, at most.
+const LENGTH_BYTES: usize = 6;
 
 impl DesiredState {
-    /// Returns the record that the node publishes.
-    pub(crate) fn record(&self, detail: Detail) -> Record {
+    /// Returns the worst result of the checks in a service's registration, whatever its status.
+    pub(crate) fn health_of(&self, id: &str) -> Option<Health> {
+        let active = self.services.get(id)?.active()?;
+        Some(worst(active.checks.iter())?.result.health)
+    }
+
+    /// Returns the record that the node publishes. It has the reasons of failures, and the
+    /// addresses that probes have found, as far as they fit.
+    pub(crate) fn record(&self) -> Record {
         let mut record = Record::default().with_tags(self.tags.clone());
         let mut addresses = Vec::new();
         let mut reasons = Vec::new();
@@ -51,9 +46,7 @@ impl DesiredState {
                 reasons.push((id, reason));
             }
         }
-        if detail == Detail::Full {
-            add_details(&mut record, addresses, reasons);
-        }
+        add_details(&mut record, addresses, reasons);
         record
     }
 }
@@ -100,7 +93,7 @@ fn add_details(
     addresses: Vec<(&String, IpAddr)>,
     reasons: Vec<(&String, String)>,
 ) {
-    let mut room = MAX_DETAILED_BYTES.saturating_sub(record.encoded_len());
+    let mut room = MAX_RECORD_BYTES.saturating_sub(record.encoded_len());
     for (id, ip) in addresses {
         let address = ip.to_string();
         let service = record.services.get_mut(id).expect("it was added");

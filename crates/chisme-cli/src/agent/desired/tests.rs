@@ -11,7 +11,6 @@ use super::change::{
     Change, MAX_CHECKS, MAX_LEASES, NewCheck, OtherChecks, Refusal, Scope, StatusLifetime,
 };
 use super::check::{CheckDefinition, CheckKind, CheckResult, Health};
-use super::record::Detail;
 use super::state::DesiredState;
 use super::step::RunTime;
 use crate::api::services::Offer;
@@ -74,7 +73,7 @@ impl Host {
 
     fn services(&self) -> Vec<String> {
         let mut lines = Vec::new();
-        for (id, service) in self.state.record(Detail::Full).services {
+        for (id, service) in self.state.record().services {
             lines.push(format!("{id} {} {}", service.status, service.version).trim().to_owned());
         }
         lines
@@ -250,7 +249,7 @@ fn reasons_never_make_the_record_too_large() {
         host.register(&format!("s{number}"), "", body).expect("accepted");
     }
     host.report("port", Health::Critical);
-    let record = host.state.record(Detail::Full);
+    let record = host.state.record();
     assert!((MAX_RECORD_BYTES / 2..MAX_RECORD_BYTES).contains(&record.encoded_len()));
     assert!(record.services.values().all(|service| service.status == ServiceStatus::Starting));
 }

@@ -14,7 +14,6 @@ pub(crate) use super::task::RegistryError;
 use super::task::{Request, Task};
 use crate::agent::checks::tcp::Dialer;
 use crate::agent::desired::change::Change;
-use crate::agent::desired::record::Detail;
 use crate::agent::desired::state::DesiredState;
 use crate::agent::desired::step::Revision;
 
@@ -50,7 +49,6 @@ impl Registry {
         let task = Task {
             probes: Probes::new(cluster.clone(), dialer),
             cluster,
-            published: state.record(Detail::Full),
             state: watch::Sender::new(state),
             requests,
             store: store.clone(),

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use chisme::{ChangeError, Cluster, Record};
+use chisme::{ChangeError, Cluster};
 use chisme_proto::RecordEdit;
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -11,7 +11,6 @@ use super::clock::RunClock;
 use super::probes::Probes;
 use super::store::{SaveError, Store};
 use crate::agent::desired::change::{Change, Refusal};
-use crate::agent::desired::record::Detail;
 use crate::agent::desired::state::{Applied, DesiredState};
 use crate::agent::desired::step::{Revision, RunTime};
 use crate::process::panics::{self, Panicked};
@@ -41,9 +40,6 @@ pub(super) struct Task {
     pub(super) cluster: Cluster,
     /// Handles read the state from here.
     pub(super) state: watch::Sender<Arc<DesiredState>>,
-    /// What this task last gave the node, so that it can send only the differences. The node's own
-    /// record also has the candidates of leader elections, which must stay.
-    pub(super) published: Record,
     pub(super) requests: mpsc::Receiver<Request>,
     pub(super) probes: Probes,
     pub(super) store: Store,
@@ -94,7 +90,6 @@ impl Task {
         let Applied { state, revision } = panics::isolate(|| current.apply(change, now))??;
         match self.publish(&state).await {
             Ok(()) => self.commit(state),
-            // The candidates of leader elections have taken the room.
             Err(ChangeError::Record(error)) => return Err(Refusal::Record(error).into()),
             Err(_) => return Err(Refusal::Leaving.into()),
         }
@@ -112,26 +107,11 @@ impl Task {
         self.commit(state);
     }
 
-    async fn publish(&mut self, state: &DesiredState) -> Result<(), ChangeError> {
+    async fn publish(&self, state: &DesiredState) -> Result<(), ChangeError> {
         if state.revision() == self.current().revision() {
             return Ok(());
         }
-        match self.send_to_node(state.record(Detail::Full)).await {
-            // The statuses matter more than their reasons.
-            Err(ChangeError::Record(_)) => {
-                self.send_to_node(state.record(Detail::StatusOnly)).await
-            }
-            result => result,
-        }
-    }
-
-    async fn send_to_node(&mut self, record: Record) -> Result<(), ChangeError> {
-        let edits = differences(&self.published, &record);
-        if !edits.is_empty() {
-            self.cluster.edit_record(RecordEdit::All(edits)).await?;
-            self.published = record;
-        }
-        Ok(())
+        self.cluster.edit_record(RecordEdit::Replace(state.record())).await
     }
 
     fn commit(&mut self, state: DesiredState) {
@@ -143,22 +123,4 @@ impl Task {
         // This comes last, because a reader may wait until the store has saved this revision.
         self.state.send_replace(state);
     }
-}
-
-fn differences(old: &Record, new: &Record) -> Vec<RecordEdit> {
-    let mut edits = Vec::new();
-    if old.tags != new.tags {
-        edits.push(RecordEdit::SetTags(new.tags.clone()));
-    }
-    for id in old.services.keys() {
-        if !new.services.contains_key(id) {
-            edits.push(RecordEdit::Deregister(id.clone()));
-        }
-    }
-    for (id, service) in &new.services {
-        if old.services.get(id) != Some(service) {
-            edits.push(RecordEdit::Put(service.clone()));
-        }
-    }
-    edits
 }

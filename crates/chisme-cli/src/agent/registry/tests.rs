@@ -18,7 +18,6 @@ use super::restore::restore;
 use super::store::{SaveError, Store, outdated_marker};
 use crate::agent::desired::change::{Change, NewCheck, OtherChecks, Scope, StatusLifetime};
 use crate::agent::desired::check::{CheckDefinition, CheckKind, CheckResult, Health};
-use crate::agent::desired::record::Detail;
 use crate::agent::desired::state::DesiredState;
 use crate::agent::desired::step::{Revision, RunTime};
 use crate::api::health_check::{Check, CheckPlan};
@@ -435,7 +434,7 @@ impl Run {
     }
 
     fn compare(&self) {
-        let record = self.agent.state.record(Detail::Full);
+        let record = self.agent.state.record();
         let mut found = Vec::new();
         for (id, service) in &record.services {
             found.push((id.as_str(), service.version.clone(), service.status));

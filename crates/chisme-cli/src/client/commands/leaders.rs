@@ -1,6 +1,7 @@
 //! `chisme leaders`: lists the leader and candidates of each job.
 
 use std::process::ExitCode;
+use std::time::Duration;
 
 use chisme_terminal::{Table, complain, out, stdout_has_colours};
 
@@ -14,7 +15,10 @@ pub(crate) async fn list(agent: &Client, json: bool) -> anyhow::Result<ExitCode>
         out(&format!("{}\n", serde_json::to_string(&jobs)?))?;
         return Ok(ExitCode::SUCCESS);
     }
-    let mut table = Table::new(stdout_has_colours(), &["JOB", "LEADER", "MAJORITY", "CANDIDATES"]);
+    let mut table = Table::new(
+        stdout_has_colours(),
+        &["JOB", "LEADER", "MAJORITY", "LEASE", "TERM", "CANDIDATES"],
+    );
     for job in jobs {
         if let Some(conflict) = job.conflict {
             complain(&format!("{}: {conflict}", job.name));
@@ -23,6 +27,8 @@ pub(crate) async fn list(agent: &Client, json: bool) -> anyhow::Result<ExitCode>
             job.name.into(),
             or_dash(job.leader.unwrap_or_default()).into(),
             job.majority.to_string().into(),
+            format!("{:?}", Duration::from_millis(job.lease_ms)).into(),
+            or_dash(job.term.map(|term| term.to_string()).unwrap_or_default()).into(),
             job.candidates.join(",").into(),
         ]);
     }

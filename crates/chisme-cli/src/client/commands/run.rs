@@ -1,10 +1,11 @@
 //! `chisme run`: runs a program and keeps its service registered while the program is healthy. With
 //! `--leader`, the program runs only while this node is the job's leader.
 
+use std::cell::Cell;
 use std::io::{IsTerminal, stdin};
 use std::os::unix::process::CommandExt;
 use std::pin::pin;
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,19 +19,21 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::api::health_check::{Check, CheckPlan};
+use crate::api::leaders::CandidacyRequest;
 use crate::api::services::Offer;
-use crate::client::candidacy::Candidacy;
+use crate::client::candidacy::{Candidacy, NOT_RENEWED, Term};
 use crate::client::connection::MAX_WAIT_TIMEOUT;
 use crate::client::lease::{LEASE_TTL, Registration, validate};
 use crate::client::notice::notice;
 use crate::config::flags::{RunArgs, Target};
 use crate::config::secret_variables;
+use crate::process::deadline::DeadlineSender;
 use crate::process::orphans::Orphans;
 use crate::process::os;
 use crate::process::pid1::wait_for;
 use crate::process::supervisor::{
-    FORWARDED_SIGNALS, LEADER_KILL_TIMEOUT, Program, SIGNAL_EXIT_BASE, TERMINATING_SIGNALS,
-    forwarded, this_program,
+    FORWARDED_SIGNALS, KILL_TIMEOUT, Program, SIGNAL_EXIT_BASE, TERMINATING_SIGNALS, forwarded,
+    this_program,
 };
 
 /// How long the program still gets requests after the service drains, besides the TTL of DNS. Traefik applies a change at most
@@ -43,6 +46,9 @@ const REPEATED_SIGNAL_WINDOW: Duration = Duration::from_millis(50);
 /// After this time, the same signal comes from a user who does not want to wait.
 const SECOND_SIGNAL_DELAY: Duration = Duration::from_millis(500);
 
+/// The variable in which a leader's program gets its term, the fencing token.
+const TERM_VARIABLE: &str = "CHISME_LEADER_TERM";
+
 /// The maximum number of signals that wait.
 const MAX_SIGNALS: usize = 16;
 
@@ -51,12 +57,22 @@ pub(crate) async fn run(args: &RunArgs, target: &Target) -> anyhow::Result<ExitC
     let offer = offer(args)?;
     let registration = offer.as_ref().map(|(id, offer)| Registration::new(id, offer, target));
     let kind = if args.leader.is_some() { Program::Leader } else { Program::Service };
-    let mut runner =
-        Runner { args, registration, signals: listen(kind)?, orphans: Orphans::adopt()? };
+    let is_stopping = &Cell::new(false);
+    let mut runner = Runner {
+        args,
+        registration,
+        is_stopping,
+        signals: listen(kind)?,
+        orphans: Orphans::adopt()?,
+    };
     let status = match args.leader.as_deref().zip(args.max_candidates) {
-        Some((job, bound)) => {
-            let mut candidacy = Candidacy::new(job, bound, target);
-            runner.run_as_leader(&mut candidacy).await?
+        Some((job, max_candidates)) => {
+            let service = offer.as_ref().map(|(id, _)| id.clone());
+            let request = CandidacyRequest { max_candidates, lease: args.lease, service };
+            let mut candidacy = Candidacy::new(job, request, is_stopping, target);
+            let status = runner.run_as_leader(&mut candidacy).await;
+            tokio::join!(candidacy.resign(None), runner.deregister());
+            status?
         }
         None => runner.run_as_service().await?,
     };
@@ -67,9 +83,10 @@ pub(crate) async fn run(args: &RunArgs, target: &Target) -> anyhow::Result<ExitC
 fn offer(args: &RunArgs) -> anyhow::Result<Option<(String, Offer)>> {
     let Some((name, port)) = &args.service else {
         if !args.check.plans().is_empty() {
-            return Err(
-                UsageError::new("--check needs --service: a leader has no health check").into()
-            );
+            return Err(UsageError::new(
+                "--check needs --service: the agent runs checks only for services",
+            )
+            .into());
         }
         return Ok(None);
     };
@@ -86,22 +103,26 @@ fn offer(args: &RunArgs) -> anyhow::Result<Option<(String, Offer)>> {
 struct Runner<'a> {
     args: &'a RunArgs,
     registration: Option<Registration<'a>>,
+    /// Whether a signal has asked the program to end.
+    is_stopping: &'a Cell<bool>,
     signals: mpsc::Receiver<Signal>,
     /// If the supervisor is killed, this process ends the program.
     orphans: Orphans,
 }
 
 /// How the term of a leader has ended.
-enum Term {
+enum Outcome {
     /// With this exit status of the program.
     Finished(u8),
-    Deposed,
+    /// For this reason.
+    Deposed(String),
 }
 
 impl Runner<'_> {
     /// Runs the program once, and returns its exit status.
     async fn run_as_service(&mut self) -> anyhow::Result<u8> {
-        let (supervisor, group) = start_supervisor(Program::Service, &self.args.command)?;
+        let (supervisor, group) =
+            start_supervisor(this_program()?, Program::Service, &self.args.command)?;
         let status = tokio::select! {
             // As process 1 of a container, this also collects orphans.
             status = in_background(move || wait_for(supervisor)) => status,
@@ -110,7 +131,7 @@ impl Runner<'_> {
         };
         self.deregister().await;
         if status > SIGNAL_EXIT_BASE {
-            self.orphans.terminate(&[group], Program::Service.kill_timeout());
+            self.orphans.terminate(&[group], KILL_TIMEOUT);
         }
         Ok(status)
     }
@@ -123,51 +144,66 @@ impl Runner<'_> {
         // Unlike `signals`, this remembers a signal that came during a term.
         let mut shutdown = pin!(shutdown_signal());
         loop {
-            tokio::select! {
+            let term = tokio::select! {
                 biased;
-                () = &mut shutdown => break,
+                () = &mut shutdown => return Ok(0),
                 Some(signal) = self.signals.recv() => match signal {
-                    Signal::QUIT => break,
+                    Signal::QUIT => return Ok(0),
                     // Without a terminal, it asks the program to reload.
-                    Signal::HUP if has_terminal => break,
+                    Signal::HUP if has_terminal => return Ok(0),
                     _ => continue,
                 },
                 elected = candidacy.elected() => elected?,
-            }
-            notice("this node is the leader: starting the program");
-            let term = self.run_term(candidacy).await;
-            tokio::join!(candidacy.resign(), self.deregister());
-            if let Term::Finished(status) = term? {
-                return Ok(status);
+            };
+            notice(&format!(
+                "this node is the leader in term {}: starting the program",
+                term.number
+            ));
+            match self.run_term(candidacy, term).await? {
+                Outcome::Finished(status) => return Ok(status),
+                Outcome::Deposed(why) => {
+                    notice(&format!("this node lost leadership and stopped the program: {why}"));
+                    tokio::join!(candidacy.resign(Some(term.number)), self.deregister());
+                }
             }
         }
-        candidacy.resign().await;
-        Ok(0)
     }
 
     /// Runs the program for one term. None of its processes remains afterwards.
-    async fn run_term(&mut self, candidacy: &mut Candidacy<'_>) -> anyhow::Result<Term> {
-        let (supervisor, group) = start_supervisor(Program::Leader, &self.args.command)?;
+    async fn run_term(
+        &mut self,
+        candidacy: &mut Candidacy<'_>,
+        mut term: Term,
+    ) -> anyhow::Result<Outcome> {
+        let (deadlines, input) = DeadlineSender::open(term.deadline)?;
+        let mut command = this_program()?;
+        command.stdin(input).env(TERM_VARIABLE, term.number.to_string());
+        let (supervisor, group) = start_supervisor(command, Program::Leader, &self.args.command)?;
         let mut exit = pin!(in_background(move || wait_for(supervisor)));
-        let term = tokio::select! {
-            status = &mut exit => Term::Finished(status),
+        let outcome = tokio::select! {
+            status = &mut exit => {
+                if deadlines.has_stopped_program() {
+                    Outcome::Deposed(NOT_RENEWED.to_owned())
+                } else {
+                    Outcome::Finished(status)
+                }
+            }
             () = self.attend(supervisor, self.args.stop_timeout) => {
                 os::kill_supervisor(supervisor);
-                Term::Finished(exit.await)
+                Outcome::Finished(exit.await)
             }
-            why = candidacy.deposed() => {
-                _ = kill_process(supervisor, Signal::TERM);
-                if timeout(LEADER_KILL_TIMEOUT, &mut exit).await.is_err() {
+            why = candidacy.deposed(&mut term, |deadline| deadlines.extend(deadline)) => {
+                deadlines.end_term();
+                // The supervisor kills the program in time, unless the supervisor itself hangs.
+                if timeout(term.deadline.time_to_stop(), &mut exit).await.is_err() {
                     os::kill_supervisor(supervisor);
                     exit.await;
                 }
-                self.orphans.terminate(&[group], Duration::ZERO);
-                notice(&format!("this node lost leadership and stopped the program: {why}"));
-                Term::Deposed
+                Outcome::Deposed(why)
             }
         };
         self.orphans.terminate(&[group], Duration::ZERO);
-        Ok(term)
+        Ok(outcome)
     }
 
     /// Keeps the service registered, and passes signals on. Returns `stop_timeout` after the program was asked to end.
@@ -182,6 +218,7 @@ impl Runner<'_> {
         let signals = &mut self.signals;
         let forward = async {
             let signal = pass_on_until_end(signals, supervisor).await;
+            self.is_stopping.set(true);
             if let Some(registration) = registration {
                 let has_drained = registration.drain().await;
                 let drain = self.args.drain.unwrap_or(DEFAULT_DRAIN + registration.dns_ttl());
@@ -209,8 +246,11 @@ impl Runner<'_> {
 }
 
 /// Starts the program below a supervisor, which ends it if this process is killed. Returns the supervisor and its process group.
-fn start_supervisor(kind: Program, program: &[String]) -> anyhow::Result<(Pid, Pid)> {
-    let mut supervisor = this_program()?;
+fn start_supervisor(
+    mut supervisor: Command,
+    kind: Program,
+    program: &[String],
+) -> anyhow::Result<(Pid, Pid)> {
     secret_variables::remove_secrets(&mut supervisor);
     supervisor.args(["guard", &std::process::id().to_string()]).args(kind.flags());
     supervisor.arg("--").args(program);

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use chisme::keys::KeyRole;
 use chisme_terminal::out;
 
 use crate::api::status::{KeyRow, SeedRow, StatusReport, UNENCRYPTED_HINT, WRONG_KEY_HINT};
@@ -131,7 +132,10 @@ fn describe_key(key: &KeyRow) -> String {
     let what = match (key.seals, key.encrypts) {
         (true, true) => "sends (encrypted) and receives".to_owned(),
         (true, false) => "sends (unencrypted) and receives".to_owned(),
-        (false, _) => format!("receives only, until `chisme keys revoke {id}`"),
+        (false, _) if key.role == KeyRole::Retired.as_str() => {
+            format!("receives only, until `chisme keys revoke {id}`")
+        }
+        (false, _) => format!("receives only ({})", key.role),
     };
     let used = match &key.last_used {
         Some(at) => format!("last received at {at}"),
@@ -166,6 +170,7 @@ mod tests {
                 KeyRow {
                     key: "8157f998".to_owned(),
                     cookie: "--cookie".to_owned(),
+                    role: "primary".to_owned(),
                     seals: true,
                     encrypts: true,
                     last_used: None,
@@ -173,6 +178,7 @@ mod tests {
                 KeyRow {
                     key: "0a1b2c3d".to_owned(),
                     cookie: "an earlier --cookie".to_owned(),
+                    role: "retired".to_owned(),
                     seals: false,
                     encrypts: false,
                     last_used: Some("2026-11-23T15:00:00.000Z".to_owned()),

@@ -1,4 +1,4 @@
-//! The cookies that an agent uses: the primary cookie and the accepted ones.
+//! The cookies that an agent starts with: the primary cookie and the accepted ones.
 
 use std::sync::Arc;
 
@@ -30,7 +30,7 @@ impl Cookies {
         for path in &args.accept_cookie_file {
             accepted.push(from_file(path)?);
         }
-        let file = CookieFile::of(sources, args);
+        let file = CookieFile::of(sources, args, primary.cookie.clone());
         Ok(Self { primary, accepted, file: Arc::new(Mutex::new(file)) })
     }
 
@@ -38,16 +38,5 @@ impl Cookies {
     pub(crate) fn warnings(&self) -> Vec<String> {
         let all = [&self.primary].into_iter().chain(&self.accepted);
         all.filter_map(weakness).collect()
-    }
-
-    /// Logs where the cookies came from, and which of them are weak.
-    pub(crate) fn log_origins(&self) {
-        tracing::info!("using the cookie from {}", self.primary.origin);
-        for found in &self.accepted {
-            tracing::info!("also accepting the cookie from {}", found.origin);
-        }
-        for warning in self.warnings() {
-            tracing::warn!("{warning}");
-        }
     }
 }

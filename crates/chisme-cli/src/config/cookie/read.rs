@@ -40,7 +40,7 @@ pub(super) fn name_of(path: &Path) -> String {
 }
 
 /// Returns whether a path names a folder that may exist: `/etc/x` and `folder/x`, but not `/x` or `x`.
-fn is_in_folder(path: &Path) -> bool {
+pub(crate) fn is_in_folder(path: &Path) -> bool {
     let Some(folder) = path.parent() else { return false };
     if folder.parent().is_none() {
         return false;

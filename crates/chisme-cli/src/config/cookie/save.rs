@@ -9,24 +9,44 @@ use chisme::Cookie;
 use chisme_proto::ClusterName;
 use chisme_terminal::system;
 
+use super::read::read_text;
 use super::sources::CookieSources;
 use crate::config::flags::AgentArgs;
 use crate::process::home_dir::tilde;
 use crate::runtime_dir::directory::RuntimeDir;
 
-/// Replaces a cookie file at once, so that a reader finds the old cookie or the new one.
-fn replace(path: &Path, cookie: &Cookie) -> std::io::Result<()> {
+/// Replaces a cookie file at once, so that a reader finds the old cookie or the new one. `known` is the
+/// cookie that the agent expects in the file.
+fn replace(path: &Path, cookie: &Cookie, known: Option<&Cookie>) -> std::io::Result<()> {
     let mut name = path.file_name().unwrap_or_default().to_owned();
     name.push(format!(".{}", std::process::id()));
     let new = path.with_file_name(name);
     // A process with this id may have died here. Nobody else may have made the file.
     _ = std::fs::remove_file(&new);
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&new)?;
-    let written = write_new(path, &mut file, cookie).and_then(|()| std::fs::rename(&new, path));
+    let written = write_new(path, &mut file, cookie).and_then(|()| {
+        expect_no_other_cookie(path, cookie, known)?;
+        std::fs::rename(&new, path)
+    });
     if written.is_err() {
         _ = std::fs::remove_file(&new);
     }
     written
+}
+
+/// Fails if the file has a generated cookie that the agent does not use yet. The operator may be
+/// replacing a leaked cookie, and the thief may have ordered this change.
+fn expect_no_other_cookie(
+    path: &Path,
+    new: &Cookie,
+    known: Option<&Cookie>,
+) -> std::io::Result<()> {
+    let Ok(text) = read_text("", File::open(path)?) else { return Ok(()) };
+    let Ok(found) = Cookie::new(&text.0) else { return Ok(()) };
+    if found.is_weak() || found == *new || known == Some(&found) {
+        return Ok(());
+    }
+    Err(std::io::Error::other("it has another new cookie, which is not in use yet"))
 }
 
 /// Writes the file that will replace the one at `path`.
@@ -56,22 +76,28 @@ pub(crate) struct CookieFile {
     pub(crate) path: Option<PathBuf>,
     /// The file from which the cookie comes, even if the agent cannot write it.
     pub(crate) used: Option<PathBuf>,
-    /// The cookie that the agent has saved there since it last read the file.
-    pub(crate) saved: Option<Cookie>,
+    /// The cookie that the agent last saved there, or took from there as its primary cookie.
+    pub(crate) cookie: Option<Cookie>,
     /// The runtime directory that the user has named.
     runtime_dir: Option<PathBuf>,
     cluster: ClusterName,
 }
 
 impl CookieFile {
-    pub(crate) fn of(sources: &CookieSources, args: &AgentArgs) -> Self {
+    pub(crate) fn of(sources: &CookieSources, args: &AgentArgs, cookie: Cookie) -> Self {
         Self {
             path: sources.writable_file(),
             used: sources.used_file(),
-            saved: None,
+            cookie: Some(cookie),
             runtime_dir: args.runtime_dir.clone(),
             cluster: args.cluster.clone(),
         }
+    }
+
+    /// Finds the file again, because a reload or a changed link may lead to another one.
+    pub(crate) fn locate(&mut self, sources: &CookieSources) {
+        self.path = sources.writable_file();
+        self.used = sources.used_file();
     }
 
     /// Returns why the file must stay as it is, if it must: another cluster would lose its cookie.
@@ -101,8 +127,9 @@ impl CookieFile {
             return Err(why);
         }
         let path = self.path.as_ref().ok_or("this agent has no writable cookie file")?;
-        replace(path, cookie).map_err(|error| format!("{}: {}", path.display(), system(&error)))?;
-        self.saved = Some(cookie.clone());
+        let replaced = replace(path, cookie, self.cookie.as_ref());
+        replaced.map_err(|error| format!("{}: {}", path.display(), system(&error)))?;
+        self.cookie = Some(cookie.clone());
         Ok(())
     }
 }

@@ -56,7 +56,7 @@ pub(crate) struct AgentArgs {
     #[arg(long, value_name = "FILE", help_heading = "Cookie")]
     pub(crate) cookie_file: Option<PathBuf>,
     /// File with an additional cookie that is accepted but not used for sending, for zero-downtime
-    /// key rotation (repeatable, at most 4).
+    /// key rotation (repeatable, at most 4). Its holders cannot change this agent's keys.
     #[arg(long, value_name = "FILE", value_delimiter = ',', help_heading = "Cookie")]
     pub(crate) accept_cookie_file: Vec<PathBuf>,
     /// Encrypt datagrams in addition to authenticating them. With false or true, the agent accepts
@@ -155,10 +155,15 @@ pub(crate) struct AgentArgs {
     /// read the cluster state. [default: none, only the Unix socket]
     #[arg(long, value_name = "ADDR:PORT", value_parser = values::address, help_heading = "HTTP")]
     pub(crate) http: Option<SocketAddr>,
-    /// Allow unauthenticated clients of --http to register services, publish messages and take
-    /// leadership across the cluster, and to stop the agent.
+    /// Allow clients of --http to register services, publish messages and take leadership across the
+    /// cluster, and to stop the agent. Without --http-token-file, only connections between two
+    /// loopback addresses can write.
     #[arg(long, value_name = "BOOL", action = ArgAction::Set, default_value_t = false, help_heading = "HTTP")]
     pub(crate) http_write: bool,
+    /// File with one token per line, of at least 16 characters. Writes and message subscriptions on
+    /// --http then need one of these tokens, from any address. Changes to the file apply at once.
+    #[arg(long, value_name = "FILE", help_heading = "HTTP")]
+    pub(crate) http_token_file: Option<PathBuf>,
 
     // DNS
     /// Address to serve DNS service discovery on, over UDP and TCP, such as 127.0.0.1:8600.

@@ -40,15 +40,19 @@ pub(crate) enum KeysCommand {
     },
     /// Revoke a key on all members, for example because its cookie has leaked or is no longer used.
     #[command(
-        after_help = "Examples:\n  chisme keys revoke 8157f998\n  chisme keys revoke --others"
+        after_help = "Examples:\n  chisme keys revoke 8157f998\n  chisme keys revoke --others --cookie-file new"
     )]
     Revoke {
         /// ID of the key to revoke, as shown by `chisme keys`.
         #[arg(value_name = "KEY", required_unless_present = "others")]
         key: Option<KeyId>,
-        /// Revoke all keys except the one that all members use for sending.
-        #[arg(long, conflicts_with = "key")]
+        /// Revoke all keys except that of --cookie-file. Fails if a member sends with another key.
+        #[arg(long, conflicts_with = "key", requires = "cookie_file")]
         others: bool,
+        /// File with the cookie that --others keeps; `-` reads stdin. After a leak, use your own copy
+        /// of the new cookie, not an agent's cookie file.
+        #[arg(long, value_name = "FILE", requires = "others", conflicts_with = "key")]
+        cookie_file: Option<PathBuf>,
         /// Continue even if members are down or have just left. Those members need a current cookie
         /// to rejoin.
         #[arg(long)]

@@ -16,7 +16,8 @@ pub(crate) struct RunArgs {
     #[arg(long, value_name = "NAME:PORT", value_parser = values::service_and_port)]
     #[arg(required_unless_present_any = ["leader", "max_candidates"])]
     pub(crate) service: Option<(String, u16)>,
-    /// Run the program only while this node is the elected leader of JOB.
+    /// Run the program only while this node is the elected leader of JOB. The program gets its
+    /// fencing token in CHISME_LEADER_TERM.
     #[arg(long, value_name = "JOB", value_parser = values::service_name, requires = "max_candidates")]
     pub(crate) leader: Option<String>,
     /// Maximum number of candidates for the job that can run at the same time. A leader needs a
@@ -24,6 +25,10 @@ pub(crate) struct RunArgs {
     #[arg(long, value_name = "N", requires = "leader")]
     #[arg(value_parser = RangedU64ValueParser::<usize>::new().range(1..=MAX_PARTICIPANTS as u64))]
     pub(crate) max_candidates: Option<usize>,
+    /// Lease time of the job, from 1s to 60s. Failover after a crash takes this long, and a leader
+    /// survives a network outage of 40 % of it. Use the same value on all candidates. [default: 2.5s]
+    #[arg(long, value_name = "TIME", requires = "leader", value_parser = values::lease)]
+    pub(crate) lease: Option<Duration>,
     /// How long a leader's program may take to exit after SIGTERM before it is killed and the next
     /// candidate takes over.
     #[arg(long, value_name = "TIME", default_value = "10s", requires = "leader", value_parser = values::duration)]

@@ -49,6 +49,12 @@ pub(super) fn duration(text: &str) -> Result<Duration, String> {
     parse_duration(text).map_err(|_| "expected a duration, such as 72h or 30m".to_owned())
 }
 
+/// Parses the lease time of a job.
+pub(super) fn lease(text: &str) -> Result<Duration, String> {
+    let lease = parse_duration(text).ok().and_then(chisme_proto::LeaseTime::new);
+    Ok(lease.ok_or("expected a duration from 1s to 60s")?.length())
+}
+
 /// The longest time for which clients may keep an answer of the DNS server.
 const MAX_DNS_TTL: Duration = Duration::from_secs(24 * 3600);
 

@@ -17,7 +17,6 @@ use super::definition::{
 use super::parameters::ConsulQuery;
 use super::rows::{AgentConfig, AgentSelf, CheckRow, MemberRow, ServiceRow};
 use crate::agent::desired::change::{Change, OtherChecks, Scope};
-use crate::agent::desired::record::Detail;
 use crate::agent::state::AgentState;
 use crate::http::errors::problem;
 use crate::http::handler_state::HandlerState;
@@ -119,7 +118,7 @@ fn own_services(agent: &AgentState) -> BTreeMap<String, ServiceRow> {
     let snapshot = agent.cluster.snapshot();
     let member = snapshot.local();
     let mut rows = BTreeMap::new();
-    for (id, service) in agent.registry.state().record(Detail::Full).services {
+    for (id, service) in agent.registry.state().record().services {
         let instance = Instance { member: member.clone(), service };
         rows.insert(id, ServiceRow::new(&instance));
     }

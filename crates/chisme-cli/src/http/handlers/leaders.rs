@@ -6,11 +6,10 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 
 use super::services::MAX_OWNER_BYTES;
-use crate::agent::candidacies::CandidacyError;
+use crate::agent::candidacies::RenewError;
 #[cfg(test)]
 use crate::api::leaders::Role;
-use crate::api::leaders::{CandidacyRequest, Job};
-use crate::api::services::Owner;
+use crate::api::leaders::{CandidacyRequest, Candidate, Job};
 use crate::http::errors::{invalid, problem};
 use crate::http::handler_state::HandlerState;
 use crate::http::json_body::JsonBody;
@@ -32,11 +31,14 @@ pub(crate) async fn jobs(State(shared): State<HandlerState>) -> Response {
 
 /// Become a candidate for a job, or renew the candidacy.
 ///
-/// `owner` is required. Repeat the same request five times a second. A leader must stop its work within half a second of any
-/// response other than `leading`, and at the latest 2.5 s after sending the last request that returned `leading`.
+/// `owner` is required. Repeat the same request every 200 ms, or every 80 ms for a lease of 1 s. While the candidate waits, the
+/// agent holds each request for that long. A waiting candidacy ends one lease after its last request, and after 2.5 s at the latest.
+///
+/// A term ends `time_left_ms` after you sent the last request that returned `leading`, or with any other response. Stop the work
+/// within `stop_time_ms` from then.
 #[cfg_attr(test, utoipa::path(
     put, path = "/v1/leaders/{name}",
-    params(("name" = String, Path, description = "The name of the job."), Owner),
+    params(("name" = String, Path, description = "The name of the job."), Candidate),
     request_body = CandidacyRequest,
     responses(
         (status = 200, description = "The role of the candidate", body = Role),
@@ -46,18 +48,15 @@ pub(crate) async fn jobs(State(shared): State<HandlerState>) -> Response {
 pub(crate) async fn renew(
     State(shared): State<HandlerState>,
     Path(job): Path<String>,
-    Query(Owner { owner }): Query<Owner>,
+    Query(Candidate { owner, .. }): Query<Candidate>,
     JsonBody(request): JsonBody<CandidacyRequest>,
 ) -> Response {
-    let owner = owner.unwrap_or_default();
-    if !(1..=MAX_OWNER_BYTES).contains(&owner.len()) {
-        return invalid(format!(
-            "a candidate needs ?owner= with a random string of at most {MAX_OWNER_BYTES} bytes"
-        ));
-    }
-    match shared.agent.candidacies.renew(&job, request.max_candidates, &owner) {
+    let Some(owner) = valid(owner) else { return missing_owner() };
+    let service =
+        request.service.as_ref().and_then(|id| shared.agent.registry.state().health_of(id));
+    match shared.agent.candidacies.renew(&job, &owner, &request, service).await {
         Ok(role) => Json(role).into_response(),
-        Err(error @ CandidacyError::Held(_)) => problem(StatusCode::CONFLICT, error.to_string()),
+        Err(error @ RenewError::Held(_)) => problem(StatusCode::CONFLICT, error.to_string()),
         Err(error) if error.is_temporary() => {
             problem(StatusCode::SERVICE_UNAVAILABLE, error.to_string())
         }
@@ -65,17 +64,28 @@ pub(crate) async fn renew(
     }
 }
 
-/// End a candidacy. Stop the work first.
+/// End a candidacy, or only one term. Stop the work first.
 #[cfg_attr(test, utoipa::path(
     delete, path = "/v1/leaders/{name}",
-    params(("name" = String, Path, description = "The name of the job."), Owner),
-    responses(Done, Forbidden),
+    params(("name" = String, Path, description = "The name of the job."), Candidate),
+    responses(Done, Forbidden, Invalid),
 ))]
 pub(crate) async fn resign(
     State(shared): State<HandlerState>,
     Path(job): Path<String>,
-    Query(Owner { owner }): Query<Owner>,
-) -> Json<()> {
-    shared.agent.candidacies.resign(&job, &owner.unwrap_or_default()).await;
-    Json(())
+    Query(Candidate { owner, term }): Query<Candidate>,
+) -> Response {
+    let Some(owner) = valid(owner) else { return missing_owner() };
+    shared.agent.candidacies.resign(&job, &owner, term);
+    Json(()).into_response()
+}
+
+fn valid(owner: Option<String>) -> Option<String> {
+    owner.filter(|owner| (1..=MAX_OWNER_BYTES).contains(&owner.len()))
+}
+
+fn missing_owner() -> Response {
+    invalid(format!(
+        "a candidate needs ?owner= with a random string of at most {MAX_OWNER_BYTES} bytes"
+    ))
 }

@@ -1,8 +1,8 @@
 //! Lists the members, and changes the membership: connect, ping, forget, refresh, leave and block.
 
-use axum::Json;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
 use chisme::seed::Seed;
 use chisme::{ConnectError, NodeName};
 
@@ -15,6 +15,7 @@ use crate::http::json_body::JsonBody;
 use crate::http::json_list::list;
 #[cfg(test)]
 use crate::http::openapi::responses::{Done, Forbidden, Invalid, Malformed, Unavailable};
+use crate::http::server::Connection;
 
 /// List all members, including those that are down or have left.
 #[cfg_attr(test, utoipa::path(
@@ -108,6 +109,7 @@ pub(crate) async fn ping(
 ))]
 pub(crate) async fn forget(
     State(shared): State<HandlerState>,
+    Extension(connection): Extension<Connection>,
     JsonBody(request): JsonBody<ForgetRequest>,
 ) -> Response {
     let name = match NodeName::parse(&request.name) {
@@ -115,7 +117,10 @@ pub(crate) async fn forget(
         Err(error) => return invalid(error),
     };
     match shared.agent.cluster.forget(&name).await {
-        Ok(true) => Json(()).into_response(),
+        Ok(true) => {
+            tracing::info!("forgetting {name}: requested from {}", connection.source);
+            Json(()).into_response()
+        }
         Ok(false) => {
             invalid(format!("{name} is not down: only a member that is down can be forgotten"))
         }
@@ -134,8 +139,11 @@ pub(crate) async fn refresh(State(shared): State<HandlerState>) -> Response {
 
 /// Leave the cluster and stop the agent.
 #[cfg_attr(test, utoipa::path(post, path = "/v1/leave", responses(Done, Forbidden),))]
-pub(crate) async fn leave(State(shared): State<HandlerState>) -> Json<()> {
-    tracing::info!("leaving the cluster: requested by an API client");
+pub(crate) async fn leave(
+    State(shared): State<HandlerState>,
+    Extension(connection): Extension<Connection>,
+) -> Json<()> {
+    tracing::info!("leaving the cluster: requested from {}", connection.source);
     // The agent leaves even if the client is gone before.
     _ = tokio::spawn(async move { shared.agent.leave().await }).await;
     Json(())

@@ -33,7 +33,7 @@ use crate::http::openapi::responses::{Done, Forbidden, Invalid, Malformed, Unava
     ),
     responses(
         (status = 200, description = "Each event has an id, a kind, and a Message as data", body = crate::api::messages::MessageLine, content_type = "text/event-stream"),
-        Invalid,
+        Forbidden, Invalid,
     ),
 ))]
 pub(crate) async fn messages(

@@ -8,6 +8,7 @@ use chisme::{Health, NodeState};
 use tokio::task::JoinSet;
 
 use crate::api::status::Readiness;
+use crate::http::access::Access;
 use crate::http::errors::or_stopped;
 use crate::http::handler_state::HandlerState;
 #[cfg(test)]
@@ -82,6 +83,7 @@ pub(crate) async fn health(State(shared): State<HandlerState>) -> Json<Health> {
     responses((status = 200, description = "The status report", body = crate::api::status::StatusReport), Unavailable),
 ))]
 pub(crate) async fn status(State(shared): State<HandlerState>) -> Result<Response, Panicked> {
+    let access = shared.access;
     // In a task, because a reader that waits for its turn must not hold the lock. The task ends with the request.
     let mut task = JoinSet::new();
     task.spawn(panics::isolate_async(async move {
@@ -89,5 +91,12 @@ pub(crate) async fn status(State(shared): State<HandlerState>) -> Result<Respons
         shared.agent.report().await
     }));
     let Some(Ok(report)) = task.join_next().await else { return Err(Panicked) };
-    Ok(or_stopped(report?))
+    let mut report = report?;
+    if let Ok(report) = &mut report
+        && access != Access::Owner
+    {
+        // A key ID is enough to guess a weak cookie offline.
+        report.keys.clear();
+    }
+    Ok(or_stopped(report))
 }

@@ -32,7 +32,7 @@ pub(crate) struct Malformed(Problem);
 #[response(status = 400)]
 pub(crate) struct BadQuery(Problem);
 
-/// The request is not allowed on this address, or comes from a web page.
+/// The request is not allowed on this address, lacks a valid token, or comes from a web page.
 #[derive(IntoResponses)]
 #[response(status = 403)]
 pub(crate) struct Forbidden(Problem);

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use super::boundary_checks::Boundary;
 use crate::types::Status;
-use crate::wire::envelope::{self, Header, Sequence};
+use crate::wire::envelope::{self, Header, Salt, Sequence};
 use crate::wire::tests::golden::ring;
 use crate::wire::{Body, Kind, Sender, Update, write_updates};
 use crate::{
@@ -48,6 +48,8 @@ pub(super) struct World {
     pub(super) stopped: Vec<(SocketAddr, Vec<Waiting>)>,
     pub(super) events: Vec<(u64, SocketAddr, Event)>,
     pub(super) results: Vec<ContactResult>,
+    /// How many key changes have been answered.
+    pub(super) key_answers: usize,
     /// All datagrams: when, from, to.
     pub(super) sent: Vec<(u64, SocketAddr, SocketAddr, Vec<u8>)>,
     forged: u64,
@@ -73,6 +75,7 @@ impl World {
             stopped: Vec::new(),
             events: Vec::new(),
             results: Vec::new(),
+            key_answers: 0,
             sent: Vec::new(),
             forged: 0,
             loses: usize::MAX,
@@ -132,6 +135,7 @@ impl World {
                         Output::Connected { report, .. } => {
                             self.results.extend(report.into_iter().map(|contact| contact.result));
                         }
+                        Output::KeysChanged { .. } => self.key_answers += 1,
                         Output::ResolveSeeds if self.has_seeds => {
                             let seeds =
                                 (1..=3).map(|n| Contact { addr: addr(n), wanted_name: None });
@@ -213,7 +217,8 @@ impl World {
         };
         let mut datagram = envelope::start();
         body.append_to(&sender, &mut datagram);
-        envelope::seal(ring().primary(), None, &header, &mut datagram);
+        let salt = (body.kind() == Kind::Keys).then_some(Salt([0; 8]));
+        envelope::seal(ring().primary(), salt, &header, &mut datagram);
         self.send(addr(FORGER), addr(to), datagram);
         self.deliver();
     }

@@ -6,6 +6,7 @@ mod foca_boundary;
 mod groups;
 mod harness;
 mod joining;
+mod keys;
 mod paths;
 mod random_steps;
 mod sessions;

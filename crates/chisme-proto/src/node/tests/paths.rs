@@ -2,8 +2,10 @@
 
 use std::net::SocketAddr;
 
-use super::harness::{World, addr};
-use crate::{Command, Endpoints, Event, MemberState, NameHash};
+use super::harness::{World, addr, session};
+use crate::types::Status;
+use crate::wire::{Body, Update, write_updates};
+use crate::{Command, Endpoints, Event, MemberState, NameHash, NodeName};
 
 fn path(world: &mut World, by: u8, of: u8) -> Option<SocketAddr> {
     let name = format!("n{of}@host").parse().expect("valid");
@@ -88,4 +90,26 @@ fn further_address_is_learned_and_survives_a_refutation() {
     world.run(10_000);
     assert_eq!(world.state(2, 1), MemberState::Alive);
     assert!((3..=16).all(|by| is_known(&mut world, by)), "after the refutation");
+}
+
+/// A newcomer's own datagrams name only its first address, and can overtake the update about it.
+#[test]
+fn further_address_is_taken_from_an_update_that_arrives_second() {
+    let mut world = World::joined(8);
+    let alive = Status::new(MemberState::Alive, 0);
+    world.report((9, 1), 9, alive);
+    world.run(20);
+
+    let name: NodeName = "n9@host".parse().expect("valid");
+    let second = SocketAddr::from(([10, 1, 0, 9], 4747));
+    let mut endpoints = Endpoints::one(addr(9));
+    endpoints.add(second);
+    let update = Update::new(name.clone(), session(9), endpoints, alive);
+    world.forge(2, 1, &Body::Updates(write_updates(&[update]).into()));
+    world.run(50);
+
+    for by in 1..=8 {
+        let member = world.node(by).member(&name).expect("it is known");
+        assert!(member.endpoints.contains(second), "node {by} has {:?}", member.endpoints);
+    }
 }

@@ -8,6 +8,7 @@ use anti_entropy::SyncBody;
 use echo::{Echo, EchoReply, Introduction};
 use handshake::{Hello, HelloAck, Notice, Proof, RefusalBody, Welcome};
 use keys::KeysBody;
+use lease::LeaseBody;
 use probe::{DetectorMessage, Probe, ProbeAck, Relay};
 use transfer::{Item, MAX_NUMBER};
 
@@ -15,6 +16,7 @@ pub(super) mod anti_entropy;
 pub(super) mod echo;
 pub(super) mod handshake;
 pub(super) mod keys;
+pub(super) mod lease;
 pub(super) mod probe;
 pub(super) mod transfer;
 pub(super) mod update;
@@ -62,6 +64,8 @@ numbered! {
         Relay = 18 "relay",
         /// Broadcasts that members came up, moved, failed or left.
         Updates = 19 "updates",
+        /// Requests, grants or releases a vote, for leader election and key ownership.
+        Lease = 20 "lease",
         /// Compares views for anti-entropy.
         Sync = 0x40 "sync",
     }
@@ -99,6 +103,7 @@ pub(crate) enum Body<'a> {
     Lifeline,
     Keys(KeysBody),
     Transfer(Vec<Item>),
+    Lease(LeaseBody),
     Sync(SyncBody),
 }
 
@@ -134,6 +139,7 @@ impl<'a> Body<'a> {
             Self::Lifeline => Kind::Lifeline,
             Self::Keys(_) => Kind::Keys,
             Self::Transfer(_) => Kind::Transfer,
+            Self::Lease(_) => Kind::Lease,
             Self::Sync(_) => Kind::Sync,
         }
     }
@@ -157,6 +163,7 @@ impl<'a> Body<'a> {
             Self::Notice(notice) => encode(notice, out),
             Self::Keys(body) => encode(body, out),
             Self::Transfer(items) => encode(items, out),
+            Self::Lease(body) => encode(body, out),
             Self::Sync(body) => encode(body, out),
         }
     }
@@ -183,12 +190,14 @@ impl<'a> Body<'a> {
             Kind::Notice => Self::Notice(decode_all(payload)?),
             Kind::Keys => Self::Keys(decode_all(payload)?),
             Kind::Transfer => Self::Transfer(decode_all(payload)?),
+            Kind::Lease => Self::Lease(decode_all(payload)?),
             Kind::Sync => Self::Sync(decode_all(payload)?),
         };
         let is_valid = match &body {
             Self::Relay(relay) => relay.is_valid(),
             Self::Leaving(last_number) => *last_number < MAX_NUMBER,
             Self::Transfer(items) => items.iter().all(Item::is_valid),
+            Self::Lease(body) => body.is_valid(),
             Self::Sync(body) => body.is_valid(),
             _ => true,
         };

@@ -4,8 +4,9 @@ use std::ops::Range;
 
 use bincode::{BorrowDecode, Encode};
 
+use crate::types::MAX_PUBLISHED_BYTES;
 use crate::types::NameHash;
-use crate::{MAX_MESSAGE_BYTES, MAX_RECORD_BYTES, NodeName, Session};
+use crate::{MAX_MESSAGE_BYTES, NodeName, Session};
 
 /// The length of every fragment but the last. One fragment fits the shortest datagram whatever the name of its sender, and
 /// two do with a name of usual length.
@@ -59,7 +60,7 @@ impl ContentId {
 /// Some fragments of a record or message: one bit for each, the lowest for the first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
-pub(crate) struct FragmentSet(pub(crate) u64);
+pub(crate) struct FragmentSet(pub(crate) u128);
 
 impl FragmentSet {
     pub(crate) const NONE: Self = Self(0);
@@ -92,7 +93,7 @@ pub(crate) struct Fragment {
 impl Fragment {
     /// Returns all fragments of a record or message.
     pub(crate) fn all(id: ContentId, content: &[u8]) -> impl Iterator<Item = Self> {
-        let len = u16::try_from(content.len()).expect("content has about 16 KiB at most");
+        let len = u16::try_from(content.len()).expect("content has less than 32 KiB");
         let pieces = content.chunks(FRAGMENT_BYTES).zip(0..);
         pieces.map(move |(bytes, index)| Self { id, len, index, bytes: bytes.into() })
     }
@@ -105,7 +106,7 @@ impl Fragment {
 
     fn is_valid(&self) -> bool {
         let max_len = match self.id.kind {
-            ContentKind::Record => MAX_RECORD_BYTES,
+            ContentKind::Record => MAX_PUBLISHED_BYTES,
             // One more byte has the length of the topic.
             ContentKind::Message => MAX_MESSAGE_BYTES + 1,
         };

@@ -174,6 +174,7 @@ impl Parts {
             Body::Notice(Notice::Claimed { claimant: addr }),
             Body::Transfer(self.items()),
         ];
+        bodies.extend(super::golden_lease::bodies().into_iter().map(|(_, body)| body));
         let id = ShortId::new(NameHash::of(&self.sender.name), session);
         for message in self.detector_messages() {
             bodies.push(Body::Relay(Relay::To(id, message.clone())));
@@ -202,7 +203,10 @@ impl Parts {
         let mut items = Item::broadcast_of(ContentId::message(origin, number), &self.packet);
         items.truncate(1);
         items.extend(Fragment::all(record, &self.packet).skip(2).map(Item::Requested));
-        items.push(Item::Request(Request { id: record, received: FragmentSet(self.nonce.0) }));
+        items.push(Item::Request(Request {
+            id: record,
+            received: FragmentSet(self.nonce.0.into()),
+        }));
         items.push(Item::Ack(number));
         items.push(Item::Offer(record));
         items.push(Item::Checkpoint(Checkpoint { name, session: origin.session, number }));

@@ -1,15 +1,13 @@
 //! Golden vectors of records, messages and Transfer bodies, in `golden_transfer.txt`.
 
 use super::golden::{check, check_body_in, hex, sender};
-use crate::types::NameHash;
+use crate::types::{MAX_PUBLISHED_BYTES, NameHash};
 use crate::wire::envelope::{self, HEADER_LEN, MAX_BODY, MAX_DATAGRAM, MIN_DATAGRAM};
 use crate::wire::{
     Body, Checkpoint, ContentId, Fragment, FragmentSet, Item, Kind, Origin, Request,
     message_from_bytes, message_to_bytes, parse, record_from_bytes, record_to_bytes,
 };
-use crate::{
-    MAX_MESSAGE_BYTES, MAX_NAME_LEN, MAX_RECORD_BYTES, Record, Service, ServiceStatus, Session,
-};
+use crate::{MAX_MESSAGE_BYTES, MAX_NAME_LEN, Record, Service, ServiceStatus, Session};
 
 const FIXTURE: &str = include_str!("golden_transfer.txt");
 
@@ -42,9 +40,9 @@ fn record_content() {
     let bytes = record_to_bytes(&record);
     check(FIXTURE, "content", &hex(&bytes));
     assert_eq!(record_from_bytes(&bytes), Ok(record.clone()));
-    // Later versions may append fields. An unknown status is read as Paused.
+    // Later versions may append fields after the candidacies. An unknown status is read as Paused.
     let mut longer = bytes.clone();
-    longer.push(9);
+    longer.extend([0, 9]);
     assert_eq!(record_from_bytes(&longer), Ok(record));
     let status = bytes.windows(2).position(|pair| pair == [2, 7]).expect("draining, weight 7");
     longer[status] = 200;
@@ -110,7 +108,7 @@ fn first_fragment(id: ContentId, len: usize) -> Vec<Item> {
 #[test]
 fn content_beyond_its_limit_is_malformed() {
     let limits = [
-        (ContentId::record(origin(), 1), MAX_RECORD_BYTES),
+        (ContentId::record(origin(), 1), MAX_PUBLISHED_BYTES),
         (ContentId::message(origin(), 1), MAX_MESSAGE_BYTES + 1),
     ];
     for (id, limit) in limits {

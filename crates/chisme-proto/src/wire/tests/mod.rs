@@ -6,6 +6,7 @@ mod fuzz_sync;
 mod fuzz_updates;
 pub(crate) mod golden;
 mod golden_detector;
+mod golden_lease;
 mod golden_sync;
 mod golden_transfer;
 mod records;

@@ -1,7 +1,8 @@
-//! The data that members exchange: tags, services and messages.
+//! The data that members exchange: tags, services, messages and votes.
 
 mod fixtures;
 mod gaps;
+mod leases;
 mod missed;
 mod publishing;
 mod pubsub;

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use chisme_proto::{
-    ClusterName, Command, ContactResult, Cookie, KeyChange, KeyId, KeyRing, MemberKeys, Refusal,
-    RequestId, StretchedCookie,
+    ClusterName, Command, ContactResult, Cookie, KeyChange, KeyId, KeyRing, KeyRole, MemberKeys,
+    Refusal, RequestId, StretchedCookie,
 };
 use chisme_sim::{Simulation, few_seeds, keys, micros, millis, secs, seeds};
 
@@ -313,4 +313,108 @@ fn cookie_change_loses_no_member() {
         cluster.assert_quiet(since, &[]);
         assert_eq!(cluster.status("n0").keys.len(), 2, "the old key is not revoked");
     }
+}
+
+/// Asks for one change on a node, and waits until it has given up or finished.
+fn order(cluster: &mut Simulation, by: &str, change: KeyChange) {
+    let request = RequestId(cluster.now().as_nanos());
+    cluster.command(by, Command::ChangeKeys { request, change });
+    cluster.run_for(secs(12));
+}
+
+/// n3 is the thief. It has the old cookie, and has installed a key of its own before the operator
+/// replaces the cookie. It even gets the new key for opening datagrams, so that it stays a member.
+#[test]
+fn old_cookie_cannot_change_keys() {
+    let ring = |cookie: &StretchedCookie| KeyRing::new(cookie, &ClusterName::default());
+    let (new, planted) = (ring(&new_cookie()).id(), ring(&other_cookie()).id());
+    for seed in few_seeds(2, 10) {
+        let mut cluster = Simulation::of(4, seed);
+        cluster.expect_complete_within(secs(5));
+        let old = keys_of(&cluster, "n0")[0];
+        order(&mut cluster, "n3", KeyChange::Accept(other_cookie()));
+        cluster.command("n3", Command::SetAccepted(vec![new_cookie()]));
+        let honest = ["n0", "n1", "n2"];
+        for label in honest {
+            cluster.command(label, Command::SetKeys(ring(&new_cookie())));
+        }
+
+        // The first three orders are sealed with the old key, and the others with the planted one.
+        let third = StretchedCookie::stretch(&Cookie::new(&"0f".repeat(32)).expect("a cookie"));
+        for change in [
+            KeyChange::Accept(third.clone()),
+            KeyChange::Seal(old),
+            KeyChange::Seal(planted),
+            KeyChange::Accept(third),
+            KeyChange::Revoke(old),
+            KeyChange::Only(planted),
+        ] {
+            order(&mut cluster, "n3", change.clone());
+            for label in honest {
+                assert_eq!(keys_of(&cluster, label), [new, old, planted], "{seed}: {change:?}");
+            }
+        }
+        assert!(
+            cluster
+                .counters("n0")
+                .iter()
+                .any(|(name, count)| { name == "rejected_key_change_refused" && count > 0 })
+        );
+    }
+}
+
+/// A node that restarts with the new cookie and still accepts the old one has never retired it.
+#[test]
+fn cookie_that_is_only_accepted_cannot_change_keys() {
+    let mut cluster = Simulation::new(1);
+    let [old, new] = [other_cookie(), new_cookie()];
+    let name = ClusterName::default();
+    cluster.setup("n0").config.keys = KeyRing::new(&new, &name).accepting(&old);
+    cluster.setup("thief").config.keys = KeyRing::new(&old, &name).accepting(&new);
+    for label in ["n0", "thief"] {
+        cluster.start(label);
+    }
+    cluster.connect("thief", &["n0"]);
+    cluster.expect_complete_within(secs(5));
+    let before = keys_of(&cluster, "n0");
+    order(&mut cluster, "thief", KeyChange::Only(before[1]));
+    assert_eq!(keys_of(&cluster, "n0"), before);
+}
+
+#[test]
+fn interrupted_rotation_is_completed_from_either_side() {
+    for (seed, by) in few_seeds(2, 10).zip(["n0", "n3"].into_iter().cycle()) {
+        let mut cluster = Simulation::of(4, seed);
+        cluster.expect_complete_within(secs(5));
+        let [new, old] = add_new_key(&mut cluster);
+        cluster.isolate("n3");
+        order(&mut cluster, "n0", KeyChange::Seal(new));
+        cluster.heal();
+        cluster.expect_complete_within(secs(40));
+        assert_eq!(keys_of(&cluster, "n3"), [old, new]);
+
+        order(&mut cluster, by, KeyChange::Seal(new));
+        order(&mut cluster, by, KeyChange::Only(new));
+        assert!(cluster.running().iter().all(|label| keys_of(&cluster, label) == [new]), "{seed}");
+    }
+}
+
+/// A thief can force this switch with a Refused under the old key, after it has planted its own key.
+#[test]
+fn member_that_follows_the_others_retires_installed_keys() {
+    let mut cluster = Simulation::of(3, 1);
+    cluster.expect_complete_within(secs(5));
+    let old = keys_of(&cluster, "n0")[0];
+    order(&mut cluster, "n0", KeyChange::Accept(other_cookie()));
+    cluster.command("n2", Command::SetAccepted(vec![new_cookie()]));
+    cluster.isolate("n2");
+    for label in ["n0", "n1"] {
+        let keys = KeyRing::new(&new_cookie(), &ClusterName::default());
+        cluster.command(label, Command::SetKeys(keys));
+    }
+    order(&mut cluster, "n0", KeyChange::Revoke(old));
+    cluster.heal();
+    cluster.expect_complete_within(secs(40));
+    let roles: Vec<KeyRole> = cluster.status("n2").keys.iter().map(|key| key.role).collect();
+    assert_eq!(roles, [KeyRole::Primary, KeyRole::Retired]);
 }

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | `linux` | Linux | optional kernel features: timerfd, netlink, the sender of an ICMP error |
 //! | `portable` | other systems | the same items, which report that the feature is missing |
-//! | `unix`, `windows` | each family | signals, the host name, name servers, socket errors |
+//! | `unix`, `windows` | each family | signals, the uptime, the host name, name servers, socket errors |
 //!
 //! `--cfg chisme_portable` selects `portable` on Linux, so that tests can run the code that macOS uses.
 
@@ -28,6 +28,7 @@ use windows as family;
 
 #[cfg(feature = "dns")]
 pub(crate) use family::resolv_conf;
+pub use family::uptime;
 pub(crate) use family::{
     PORT_UNREACHABLE, allow_rebinding, concerns_one_datagram, host_name, lacks_ancillary_data,
     shutdown_signal,

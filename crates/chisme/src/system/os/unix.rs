@@ -2,7 +2,9 @@
 
 use std::future::pending;
 use std::io::{self, ErrorKind};
+use std::time::Duration;
 
+use rustix::time::{ClockId, clock_gettime};
 use socket2::Socket;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -26,6 +28,17 @@ pub(crate) fn lacks_ancillary_data(_error: &io::Error) -> bool {
 /// Lets a TCP listener bind a port that connections of an earlier process still occupy.
 pub(crate) fn allow_rebinding(listener: &Socket) -> io::Result<()> {
     listener.set_reuse_address(true)
+}
+
+/// Returns the time since an arbitrary start, including the time in which the host was suspended.
+/// All processes of a host see the same value.
+pub fn uptime() -> Duration {
+    // On macOS, the monotonic clock counts a suspend, although `std::time::Instant` does not.
+    #[cfg(not(any(target_os = "linux", target_os = "android")))]
+    const CLOCK: ClockId = ClockId::Monotonic;
+    #[cfg(any(target_os = "linux", target_os = "android"))]
+    const CLOCK: ClockId = ClockId::Boottime;
+    Duration::try_from(clock_gettime(CLOCK)).expect("the clock is not negative")
 }
 
 pub(crate) fn host_name() -> String {

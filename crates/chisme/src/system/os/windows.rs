@@ -40,6 +40,13 @@ pub(crate) fn allow_rebinding(_listener: &Socket) -> io::Result<()> {
     Ok(())
 }
 
+/// Returns the time since the first call. On Windows, `Instant` includes a suspend.
+pub fn uptime() -> std::time::Duration {
+    static START: std::sync::LazyLock<std::time::Instant> =
+        std::sync::LazyLock::new(std::time::Instant::now);
+    START.elapsed()
+}
+
 pub(crate) fn host_name() -> String {
     std::env::var("COMPUTERNAME").unwrap_or_default()
 }

@@ -6,6 +6,7 @@ mod port;
 mod state;
 
 use std::net::IpAddr;
+use std::time::Duration;
 
 use tokio::time::Instant;
 
@@ -16,9 +17,9 @@ use super::host::Host;
 /// An in-memory network, for tests with `#[tokio::test(start_paused = true)]`. See the
 /// [module](super) for an example.
 ///
-/// The network carries only chisme's own traffic, with a latency of 1 ms. Clones control the same
-/// network. Faults accumulate, and last until [`heal`](Self::heal). A fault that names an unknown
-/// host or would have no effect panics, so that a typo cannot make a test pass.
+/// The network carries only chisme's own traffic, with a latency of 1 ms by default. Clones control
+/// the same network. Faults accumulate, and last until [`heal`](Self::heal). A fault that names an
+/// unknown host or would have no effect panics, so that a typo cannot make a test pass.
 #[derive(Clone, Debug)]
 pub struct Network {
     state: SharedState,
@@ -37,10 +38,17 @@ impl Network {
     /// # Panics
     /// Panics outside of a tokio runtime.
     pub fn host(&self, name: &str) -> Host {
+        self.host_with_clock_rate(name, 1.0)
+    }
+
+    /// Internal: like [`host`](Self::host), with a monotonic clock that drifts. 1.01 is 1 % fast.
+    #[doc(hidden)]
+    pub fn host_with_clock_rate(&self, name: &str, clock_rate: f64) -> Host {
         let mut state = self.state.lock();
         let ip = state.add_host(name);
         let host_seed = self.rng_seed ^ state.random();
-        Host::new(MemoryLink { state: self.state.clone(), ip }, host_seed, self.started.elapsed())
+        let link = MemoryLink { state: self.state.clone(), ip, clock_rate };
+        Host::new(link, host_seed, self.started.elapsed())
     }
 
     /// Drops all packets between two groups of hosts, in both directions. Other hosts still reach both groups.
@@ -59,13 +67,21 @@ impl Network {
     /// Panics if a group is empty, or if a host is unknown or in both groups.
     #[track_caller]
     pub fn partition_oneway(&self, from: &[&str], to: &[&str]) {
-        assert!(!from.is_empty() && !to.is_empty(), "a partition needs hosts on both sides");
-        for sender in from {
-            assert!(!to.contains(sender), "host {sender:?} is on both sides of the partition");
-            for receiver in to {
-                let link = (self.ip(sender), self.ip(receiver));
-                self.state.lock().cuts.insert(link);
-            }
+        let links = self.links(from, to);
+        self.state.lock().cuts.extend(links);
+    }
+
+    /// Sets the latency of the links between two groups of hosts, in each direction. A round trip
+    /// takes twice as long.
+    ///
+    /// Packets that are under way keep their old latency, so a shorter one reorders packets.
+    ///
+    /// # Panics
+    /// Panics if a group is empty, or if a host is unknown or in both groups.
+    #[track_caller]
+    pub fn delay(&self, one: &[&str], other: &[&str], latency: Duration) {
+        for (from, to) in self.links(one, other) {
+            self.state.lock().latencies.extend([((from, to), latency), ((to, from), latency)]);
         }
     }
 
@@ -79,10 +95,11 @@ impl Network {
         self.state.lock().loss = share;
     }
 
-    /// Removes all partitions and packet loss. Does not restart nodes.
+    /// Removes all partitions, delays and packet loss. Does not restart nodes.
     pub fn heal(&self) {
         let mut state = self.state.lock();
         state.cuts.clear();
+        state.latencies.clear();
         state.loss = 0.0;
     }
 
@@ -120,6 +137,25 @@ impl Network {
         for node in nodes {
             node.abort();
         }
+    }
+
+    #[track_caller]
+    fn links(&self, from: &[&str], to: &[&str]) -> Vec<(IpAddr, IpAddr)> {
+        assert!(
+            !from.is_empty() && !to.is_empty(),
+            "a partition or delay needs hosts on both sides"
+        );
+        let mut links = Vec::new();
+        for sender in from {
+            assert!(
+                !to.contains(sender),
+                "host {sender:?} is on both sides of the partition or delay"
+            );
+            for receiver in to {
+                links.push((self.ip(sender), self.ip(receiver)));
+            }
+        }
+        links
     }
 
     #[track_caller]

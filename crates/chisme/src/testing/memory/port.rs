@@ -1,5 +1,6 @@
 //! A node's port on the in-memory network: datagrams, ICMP errors and lifelines.
 
+use std::collections::VecDeque;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -16,9 +17,6 @@ use crate::net::transport::{Connecting, Connection, Listener, Received, Transpor
 use crate::system::BoxFuture;
 use crate::testing::host::Link;
 
-/// The time that a packet takes in one direction.
-const LATENCY: Duration = Duration::from_millis(1);
-
 /// The maximum numbers of datagrams and connections that wait at a port. Further ones are dropped.
 const MAX_DATAGRAMS: usize = 1_024;
 const MAX_CONNECTIONS: usize = 128;
@@ -27,6 +25,7 @@ const MAX_CONNECTIONS: usize = 128;
 pub(super) struct MemoryLink {
     pub(super) state: SharedState,
     pub(super) ip: IpAddr,
+    pub(super) clock_rate: f64,
 }
 
 impl Link for MemoryLink {
@@ -41,13 +40,23 @@ impl Link for MemoryLink {
             let inbox = Inbox { datagrams: datagram_sender, connections: connection_sender };
             let addr = self.state.lock().bind(self.ip, port, inbox)?;
             let state = self.state.clone();
-            let port = Port { state, addr, datagrams, next: None, connections: Some(connections) };
+            let port = Port {
+                state,
+                addr,
+                datagrams,
+                under_way: VecDeque::new(),
+                connections: Some(connections),
+            };
             Ok(Box::new(port) as Box<dyn Transport>)
         })
     }
 
     fn look_up<'a>(&'a self, host: &'a str) -> BoxFuture<'a, Option<IpAddr>> {
         Box::pin(async { self.state.lock().look_up(host) })
+    }
+
+    fn clock_rate(&self) -> f64 {
+        self.clock_rate
     }
 
     fn adopt(&self, node: AbortHandle) {
@@ -59,8 +68,8 @@ struct Port {
     state: SharedState,
     addr: SocketAddr,
     datagrams: mpsc::Receiver<Datagram>,
-    /// The first datagram of the queue. It may still be on its way.
-    next: Option<Datagram>,
+    /// The datagrams taken from that queue, in the order of their arrival.
+    under_way: VecDeque<Datagram>,
     /// None once the node listens.
     connections: Option<Backlog>,
 }
@@ -73,7 +82,7 @@ impl Port {
         let mut state = self.state.lock();
         match state.route(self.addr.ip(), to) {
             Destination::Port(inbox) => {
-                let arrives = Instant::now() + LATENCY;
+                let arrives = Instant::now() + state.latency(self.addr.ip(), to.ip());
                 let datagram = Datagram { from: self.addr, bytes: bytes.to_vec(), arrives };
                 _ = inbox.datagrams.try_send(datagram);
                 false
@@ -81,6 +90,17 @@ impl Port {
             Destination::ClosedPort => state.carries(to.ip(), self.addr.ip()),
             Destination::Lost => false,
         }
+    }
+
+    fn sort_in(&mut self, datagram: Datagram) {
+        if self.under_way.len() < MAX_DATAGRAMS {
+            let place = self.under_way.partition_point(|other| other.arrives <= datagram.arrives);
+            self.under_way.insert(place, datagram);
+        }
+    }
+
+    fn round_trip(&self, to: SocketAddr) -> Duration {
+        2 * self.state.lock().latency(self.addr.ip(), to.ip())
     }
 }
 
@@ -91,22 +111,26 @@ impl Transport for Port {
 
     fn readable(&mut self) -> BoxFuture<'_, ()> {
         Box::pin(async {
-            if self.next.is_none() {
-                self.next = self.datagrams.recv().await;
-            }
-            match &self.next {
-                Some(next) => sleep_until(next.arrives).await,
-                // The node has been killed.
-                None => std::future::pending().await,
+            loop {
+                let first = self.under_way.front().map(|first| first.arrives);
+                tokio::select! {
+                    biased;
+                    () = sleep_until(first.unwrap_or_else(Instant::now)), if first.is_some() => return,
+                    Some(datagram) = self.datagrams.recv() => self.sort_in(datagram),
+                    // The node has been killed.
+                    else => std::future::pending().await,
+                }
             }
         })
     }
 
     fn try_receive(&mut self, buffer: &mut [u8]) -> io::Result<Received> {
-        if self.next.is_none() {
-            self.next = self.datagrams.try_recv().ok();
+        while let Ok(datagram) = self.datagrams.try_recv() {
+            self.sort_in(datagram);
         }
-        let arrived = self.next.take_if(|next| next.arrives <= Instant::now());
+        let has_arrived =
+            self.under_way.front().is_some_and(|first| first.arrives <= Instant::now());
+        let arrived = if has_arrived { self.under_way.pop_front() } else { None };
         let Datagram { from, bytes, .. } = arrived.ok_or(io::ErrorKind::WouldBlock)?;
         buffer[..bytes.len()].copy_from_slice(&bytes);
         Ok(Received::one(from, bytes.len()))
@@ -118,19 +142,21 @@ impl Transport for Port {
     }
 
     fn send_probe(&mut self, bytes: &[u8], to: SocketAddr) -> Option<BoxFuture<'static, bool>> {
-        Some(after_round_trip(self.transmit(bytes, to)))
+        Some(after(self.round_trip(to), self.transmit(bytes, to)))
     }
 
     fn probe_host(&self, member: SocketAddr) -> BoxFuture<'static, bool> {
+        let round_trip = self.round_trip(member);
         let mut state = self.state.lock();
         let (here, there) = (self.addr.ip(), member.ip());
-        after_round_trip(state.carries(here, there) && state.carries(there, here))
+        after(round_trip, state.carries(here, there) && state.carries(there, here))
     }
 
     fn connect(&self, to: SocketAddr) -> Connecting {
         let (shared, from) = (self.state.clone(), self.addr);
+        let round_trip = self.round_trip(to);
         Box::pin(async move {
-            sleep(2 * LATENCY).await;
+            sleep(round_trip).await;
             let mut state = shared.lock();
             let Destination::Port(inbox) = state.route(from.ip(), to) else {
                 return Err(io::ErrorKind::ConnectionRefused.into());
@@ -155,9 +181,9 @@ impl Transport for Port {
     }
 }
 
-fn after_round_trip(answer: bool) -> BoxFuture<'static, bool> {
+fn after(round_trip: Duration, answer: bool) -> BoxFuture<'static, bool> {
     Box::pin(async move {
-        sleep(2 * LATENCY).await;
+        sleep(round_trip).await;
         answer
     })
 }

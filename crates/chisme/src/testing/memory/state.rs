@@ -5,6 +5,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use rand::rngs::ChaCha8Rng;
 use rand::{RngExt, SeedableRng};
@@ -15,6 +16,9 @@ use tokio::time::Instant;
 
 /// Hosts get their addresses from here on.
 const FIRST_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 1);
+
+/// The time that a packet takes in one direction.
+const DEFAULT_LATENCY: Duration = Duration::from_millis(1);
 
 /// The ports among which the network chooses (RFC 6335).
 const DYNAMIC_PORTS: RangeInclusive<u16> = 49_152..=65_535;
@@ -28,6 +32,8 @@ pub(super) struct State {
     hosts: BTreeMap<IpAddr, HostState>,
     /// The directions in which packets are dropped, from and to.
     pub(super) cuts: BTreeSet<(IpAddr, IpAddr)>,
+    /// The directions with another latency than [`DEFAULT_LATENCY`].
+    pub(super) latencies: BTreeMap<(IpAddr, IpAddr), Duration>,
     pub(super) loss: f64,
     rng: ChaCha8Rng,
 }
@@ -74,6 +80,7 @@ impl SharedState {
             names: BTreeMap::new(),
             hosts: BTreeMap::new(),
             cuts: BTreeSet::new(),
+            latencies: BTreeMap::new(),
             loss: 0.0,
             rng: ChaCha8Rng::seed_from_u64(rng_seed),
         })))
@@ -139,6 +146,10 @@ impl State {
             Some(inbox) if !inbox.datagrams.is_closed() => Destination::Port(inbox.clone()),
             _ => Destination::ClosedPort,
         }
+    }
+
+    pub(super) fn latency(&self, from: IpAddr, to: IpAddr) -> Duration {
+        self.latencies.get(&(from, to)).copied().unwrap_or(DEFAULT_LATENCY)
     }
 
     /// Returns whether one packet reaches a host.

@@ -1,10 +1,12 @@
 //! `chisme keys revoke`: makes all members reject a key, or all keys but one.
 
+use std::path::Path;
 use std::process::ExitCode;
 
-use anyhow::{Context, bail};
+use anyhow::bail;
 use chisme::keys::KeyId;
-use chisme_terminal::complain;
+use chisme_proto::{ClusterName, KeyRing, StretchedCookie};
+use chisme_terminal::{complain, out};
 
 use super::roster::Roster;
 use super::steps::{OnUnresponsive, seal_until_saved, take_step, without};
@@ -12,6 +14,7 @@ use super::warnings::{NEED_COOKIE, names, report_away};
 use crate::api::keys::KeyStep;
 use crate::client::connection::Client;
 use crate::client::exit_status::usage_error;
+use crate::config::cookie::read::new_from;
 
 /// `chisme keys revoke`
 pub(crate) async fn revoke(
@@ -44,20 +47,25 @@ pub(crate) async fn revoke(
 }
 
 /// `chisme keys revoke --others`
+///
+/// The operator names the cookie to keep, because a thief may have chosen the one that is in use.
 pub(crate) async fn revoke_others(
     client: &Client,
+    keep: &Path,
     without_missing: bool,
 ) -> anyhow::Result<ExitCode> {
+    let (kept, _) = new_from(keep)?;
+    let cluster = ClusterName::parse(&client.status().await?.cluster)?;
+    let key = KeyRing::new(&StretchedCookie::stretch(&kept.cookie), &cluster).id().to_string();
     let mut roster = Roster::read(client, without_missing).await?;
     roster.expect_all_up(client).await?;
     let before = client.keys().await?;
-    let own_keys = client.status().await?.keys;
-    let key = own_keys.into_iter().find(|key| key.seals).context("the agent has no key")?.key;
     let others = without(&before, KeyStep::Seal, &key, OnUnresponsive::Skipped);
     if !others.is_empty() {
         // To send them the key would tell it to everybody who has theirs.
         bail!(
-            "{key} is this agent's key, but these members still send with a different key: {}",
+            "the {} has key {key}, but these members still send with a different key: {} (nothing was revoked. If all their cookie files have that cookie, retry in a few seconds. Otherwise, or if that does not help, give them the cookie and restart them)",
+            kept.origin,
             names(&others)
         );
     }
@@ -66,7 +74,12 @@ pub(crate) async fn revoke_others(
     warn_of_next_start(&unsaved);
     let members = roster.complete(client, members).await?;
     report_away(client, NEED_COOKIE).await?;
-    Ok(confirmed(&without(&members, KeyStep::Only, &key, OnUnresponsive::Counted), members.len()))
+    let missing = without(&members, KeyStep::Only, &key, OnUnresponsive::Counted);
+    if missing.is_empty() {
+        // A thief can hide a member that it has taken over, so the operator has to count them.
+        out(&format!("{key}: all {} members reject all other keys\n", members.len()))?;
+    }
+    Ok(confirmed(&missing, members.len()))
 }
 
 fn warn_of_next_start(unsaved: &[String]) {

@@ -8,6 +8,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use chisme::keys::KeyRole;
 use chisme_terminal::{UsageError, complain, out};
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -18,13 +19,14 @@ use super::steps::{
 use super::warnings::{NEED_COOKIE, names, report_away, warn_of_silent, warn_of_unsaved};
 use crate::api::cookie_text::CookieText;
 use crate::api::keys::{KeyStep, MemberKeysRow};
+use crate::api::status::KeyRow;
 use crate::client::connection::{Client, MAX_WAIT_TIMEOUT};
 use crate::client::exit_status::usage_error;
 use crate::config::cookie::generate::weakness;
 use crate::config::cookie::read::new_from;
 
 /// What to do about members that are missing after the others have switched to the new key.
-const LOCKED_OUT_ADVICE: &str = "the other members use the new cookie now, so a member that starts with the old one is locked out. Give each missing member the new cookie, from --cookie-file or from the cookie file of this agent, and restart it. Then run `chisme keys revoke --others`";
+const LOCKED_OUT_ADVICE: &str = "the other members use the new cookie now, so a member that starts with the old one is locked out. Give each missing member the new cookie, from --cookie-file or from the cookie file of this agent, and restart it. Then run `chisme keys revoke --others --cookie-file FILE` with the new cookie";
 
 /// A change from the old key to a new one.
 struct Rotation {
@@ -52,7 +54,8 @@ pub(crate) async fn rotate(
     };
     let roster = Roster::read(&client, without_missing).await?;
     let before = client.keys().await?;
-    let own = client.status().await?.name;
+    let status = client.status().await?;
+    let own = status.name;
     let has_saved_own = before.iter().any(|row| row.name == own && row.saved);
     if file.is_none() && !has_saved_own {
         bail!(
@@ -60,6 +63,10 @@ pub(crate) async fn rotate(
         );
     }
     warn_of_silent(&before);
+    if let Some(key) = interrupted_switch(&status.keys, &before) {
+        complain(&format!("{key}: completing the switch of an interrupted rotation first"));
+        take_step(&client, key, KeyStep::Seal).await?;
+    }
 
     let added = client.add_key(cookie).await.map_err(usage_error)?;
     let timeout = timeout.min(MAX_WAIT_TIMEOUT);
@@ -79,6 +86,18 @@ pub(crate) async fn rotate(
     warn_of_unsaved(&unsaved);
     report_away(&rotation.client, NEED_COOKIE).await?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// Returns the key of an earlier rotation that other members have switched to without this agent.
+/// Those members have retired this agent's key, so they would refuse its changes.
+fn interrupted_switch<'a>(own_keys: &'a [KeyRow], members: &[MemberKeysRow]) -> Option<&'a str> {
+    for own in own_keys.iter().filter(|own| own.role == KeyRole::Next.as_str()) {
+        let mut reports = members.iter().filter_map(|member| member.keys.as_ref());
+        if reports.any(|keys| KeyStep::Seal.is_taken(keys, &own.key)) {
+            return Some(&own.key);
+        }
+    }
+    None
 }
 
 /// Reads a new cookie, and warns if it is weak. The members get a key that is derived from it, so they cannot tell.

@@ -54,7 +54,7 @@ pub(super) fn expect_no_refusal(
         return Ok(());
     }
     bail!(
-        "{key}: refused by {}: another key change is in progress, or the key was revoked there (retry in 10 seconds)",
+        "{key}: refused by {}: another key change is in progress, the key was revoked there, or they have retired this agent's key (retry in 10 seconds. If `chisme keys` shows that members send with different keys, first give them all the same cookie file)",
         names(&refuse)
     );
 }

@@ -1,0 +1,197 @@
+//! Shows refused API requests and DNS queries to the operator: in the status, the metrics and the log.
+//!
+//! Many clients do not show an error, so an operator sees only that a service is missing.
+
+use std::collections::BTreeMap;
+use std::sync::OnceLock;
+use std::time::{Duration, Instant, SystemTime};
+
+use metrics::{Counter, counter, describe_counter};
+use parking_lot::Mutex;
+
+use super::notices::{NoticeText, Notices};
+use crate::api::events::EventKind;
+use crate::api::status::Notice;
+use crate::api::time::rfc3339;
+use crate::listener::source::Source;
+
+const METRIC: &str = "chisme_requests_refused_total";
+
+/// Each reason gets at most this many log lines per window, and each line is logged once per window.
+const MAX_LINES_PER_WINDOW: usize = 5;
+const LOG_WINDOW: Duration = Duration::from_secs(60);
+
+/// The maximum length of a request or an explanation in characters. Both may quote the client.
+const MAX_TEXT_CHARS: usize = 240;
+
+/// Why the agent refused a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Reason {
+    /// A write without `--http-write true`.
+    ReadOnly,
+    /// A write from or to an address other than loopback, without `--http-token-file`.
+    NotLoopback,
+    /// The token is missing or wrong.
+    Token,
+    /// The request may come from a web page.
+    WebPage,
+    /// Only the Unix socket allows the request.
+    SocketOnly,
+    /// The request is malformed, or has an invalid value.
+    Invalid,
+    /// The agent lacks this part of the Consul API.
+    Unsupported,
+    /// A DNS query for a name outside `--dns-domain`.
+    ForeignDomain,
+}
+
+impl Reason {
+    const ALL: [Self; 8] = [
+        Self::ReadOnly,
+        Self::NotLoopback,
+        Self::Token,
+        Self::WebPage,
+        Self::SocketOnly,
+        Self::Invalid,
+        Self::Unsupported,
+        Self::ForeignDomain,
+    ];
+
+    /// Returns the value of the metric's label `reason`.
+    const fn label(self) -> &'static str {
+        match self {
+            Self::ReadOnly => "read_only",
+            Self::NotLoopback => "not_loopback",
+            Self::Token => "token",
+            Self::WebPage => "web_page",
+            Self::SocketOnly => "socket_only",
+            Self::Invalid => "invalid",
+            Self::Unsupported => "unsupported",
+            Self::ForeignDomain => "foreign_domain",
+        }
+    }
+}
+
+/// The recent refusals. Each reason has its own limits, so a flood of one kind hides no other kind.
+pub(crate) struct Refusals {
+    by_reason: BTreeMap<Reason, Mutex<History>>,
+    /// The first client that sent a token to an agent without a token file.
+    unchecked_token: OnceLock<Notice>,
+}
+
+struct History {
+    counter: Counter,
+    notices: Notices,
+    log_limit: LogLimit,
+}
+
+/// The lines that were logged in the current window.
+#[derive(Default)]
+struct LogLimit {
+    window_start: Option<Instant>,
+    logged: Vec<String>,
+}
+
+impl Refusals {
+    /// Registers the metric with the global recorder.
+    pub(crate) fn new() -> Self {
+        describe_counter!(METRIC, "API requests and DNS queries that the agent refused");
+        let mut by_reason = BTreeMap::new();
+        for reason in Reason::ALL {
+            let history = History {
+                counter: counter!(METRIC, "reason" => reason.label()),
+                notices: Notices::default(),
+                log_limit: LogLimit::default(),
+            };
+            by_reason.insert(reason, Mutex::new(history));
+        }
+        Self { by_reason, unchecked_token: OnceLock::new() }
+    }
+
+    /// Records a refusal. `why` names the setting that would allow the request, if there is one.
+    /// Neither text may contain a secret, because the status is open to all readers.
+    pub(crate) fn add(&self, reason: Reason, client: Source, request: &str, why: &str) {
+        let text = format!("refused {} from {client}: {}", printable(request), printable(why));
+        let mut history = self.by_reason[&reason].lock();
+        history.counter.increment(1);
+        if history.log_limit.allows(&text, Instant::now()) {
+            tracing::warn!("{text}");
+        }
+        let kind = EventKind::Other("request_refused".to_owned());
+        let notice = NoticeText { kind, text, count: 1, is_mismatch: false };
+        history.notices.add_text(notice, SystemTime::now());
+    }
+
+    /// Warns once that a client sends a token. Its operator may think that tokens protect the agent.
+    pub(crate) fn note_unchecked_token(&self, client: Source) {
+        self.unchecked_token.get_or_init(|| {
+            let text = format!(
+                "{client} sent a token, but this agent checks no tokens: set --http-token-file to require one for writes"
+            );
+            tracing::warn!("{text}");
+            let kind = EventKind::Other("token_ignored".to_owned());
+            Notice { at: rfc3339(SystemTime::now()), kind, text, count: 1 }
+        });
+    }
+
+    /// Returns the notices for the status report.
+    pub(crate) fn notices(&self) -> Vec<Notice> {
+        let mut notices = Vec::from_iter(self.unchecked_token.get().cloned());
+        for history in self.by_reason.values() {
+            notices.extend(history.lock().notices.list());
+        }
+        notices
+    }
+}
+
+impl LogLimit {
+    fn allows(&mut self, line: &str, now: Instant) -> bool {
+        if self.window_start.is_none_or(|start| now >= start + LOG_WINDOW) {
+            *self = Self { window_start: Some(now), logged: Vec::new() };
+        }
+        if self.logged.len() == MAX_LINES_PER_WINDOW || self.logged.iter().any(|old| old == line) {
+            return false;
+        }
+        self.logged.push(line.to_owned());
+        true
+    }
+}
+
+/// Shortens a client's text, and removes what could forge a log line or control a terminal.
+fn printable(text: &str) -> String {
+    let mut safe = String::new();
+    for character in text.chars().take(MAX_TEXT_CHARS) {
+        let is_printable = character == ' ' || character.is_ascii_graphic();
+        safe.push(if is_printable { character } else { '?' });
+    }
+    safe
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn log_repeats_a_line_once_per_window_and_limits_a_flood() {
+        let mut limit = LogLimit::default();
+        let start = Instant::now();
+        assert!(limit.allows("one", start));
+        assert!(!limit.allows("one", start + LOG_WINDOW - Duration::from_secs(1)));
+        let logged = (0..100).filter(|number| limit.allows(&number.to_string(), start)).count();
+        assert_eq!(logged, MAX_LINES_PER_WINDOW - 1);
+        assert!(limit.allows("one", start + LOG_WINDOW));
+    }
+
+    #[test]
+    fn flood_of_one_reason_hides_no_other_reason() {
+        let refusals = Refusals::new();
+        refusals.add(Reason::ReadOnly, Source::Local, "PUT /v1/tags", "read-only");
+        for host in 0..=255 {
+            let client = Source::Ip([10, 0, 0, host].into());
+            refusals.add(Reason::Invalid, client, "GET /", &"\n\u{1b}[2J".repeat(1_000));
+        }
+        let notices = refusals.notices();
+        assert!(notices.len() < 10 && notices[0].text.contains("read-only"), "{notices:?}");
+        assert!(notices.iter().all(|one| one.text.len() < 300 && !one.text.contains('\n')));
+    }
+}

@@ -1,0 +1,55 @@
+//! Reads `--http-token-file` for each request that needs a token, so a change takes effect at once.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::task::spawn_blocking;
+use tokio::time::timeout;
+
+use crate::config::tokens::Tokens;
+
+/// How long a request waits for the file. After that, the request is refused.
+const READ_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The file with the tokens that allow writes.
+pub(crate) struct TokenFile {
+    path: PathBuf,
+    /// Held during a read, so that a hanging disk blocks only one thread.
+    reading: Arc<tokio::sync::Mutex<()>>,
+    /// The problems of the last read, which are in the log already.
+    logged: Mutex<Vec<String>>,
+}
+
+impl TokenFile {
+    /// Reads the file once, to log its problems at the start.
+    pub(crate) async fn open(path: PathBuf) -> Self {
+        let file = Self { path, reading: Arc::default(), logged: Mutex::default() };
+        file.read().await;
+        file
+    }
+
+    /// Returns the present tokens of the file, and logs new problems. Cancel safe.
+    pub(crate) async fn read(&self) -> Tokens {
+        let read = async {
+            let reading = Arc::clone(&self.reading).lock_owned().await;
+            let path = self.path.clone();
+            let task = spawn_blocking(move || {
+                let _reading = reading;
+                Tokens::read(&path)
+            });
+            task.await
+        };
+        let tokens = match timeout(READ_TIMEOUT, read).await {
+            Ok(Ok(tokens)) => tokens,
+            _ => Tokens::unreadable(&self.path, "reading it takes too long"),
+        };
+        let mut logged = self.logged.lock();
+        for problem in tokens.problems.iter().filter(|problem| !logged.contains(problem)) {
+            tracing::warn!("{problem}");
+        }
+        logged.clone_from(&tokens.problems);
+        tokens
+    }
+}

@@ -1,0 +1,165 @@
+//! The deadline of a leader's program, and the channel on which `chisme run` extends it.
+//!
+//! The supervisor holds the deadline, so the program ends in time even if `chisme run` hangs. The
+//! channel is a socket pair that the supervisor gets as its standard input. The first message
+//! carries the real standard input, which the supervisor passes on to the program.
+
+use std::io::{self, ErrorKind, IoSlice, IoSliceMut, Read, Write, stdin};
+use std::mem::MaybeUninit;
+use std::net::Shutdown;
+use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::net::UnixStream;
+use std::time::Duration;
+
+use chisme::uptime;
+use parking_lot::Mutex;
+use rustix::io::{FdFlags, fcntl_setfd};
+use rustix::net::{
+    RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
+    SendAncillaryMessage, SendFlags, recvmsg, sendmsg,
+};
+
+/// The longest wait before the supervisor reads the clock again. Timeouts stand still while the
+/// host is suspended, but the lease does not.
+const CLOCK_CHECK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// A deadline as two numbers of nanoseconds.
+type Message = [[u8; 8]; 2];
+
+/// When a leader's program has to stop.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Deadline {
+    /// The [`uptime`] at which the program gets SIGTERM.
+    pub(crate) term_ends: Duration,
+    /// The time from then until SIGKILL.
+    pub(crate) stop_time: Duration,
+}
+
+impl Deadline {
+    /// Returns the time until the term ends.
+    pub(crate) fn time_left(self) -> Duration {
+        self.term_ends.saturating_sub(uptime())
+    }
+
+    /// Returns the time until SIGKILL, for a program that begins to stop now or has begun already.
+    pub(crate) fn time_to_stop(self) -> Duration {
+        (self.term_ends + self.stop_time).saturating_sub(uptime()).min(self.stop_time)
+    }
+
+    fn to_message(self) -> Message {
+        let times = [self.term_ends, self.stop_time];
+        times.map(|time| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX).to_le_bytes())
+    }
+
+    fn from_message(message: Message) -> Self {
+        let [term_ends, stop_time] = message.map(u64::from_le_bytes).map(Duration::from_nanos);
+        Self { term_ends, stop_time }
+    }
+}
+
+/// The end of the channel in `chisme run`. Dropping it ends the term.
+pub(crate) struct DeadlineSender(UnixStream);
+
+impl DeadlineSender {
+    /// Opens a channel with its first deadline. Also returns the standard input for the supervisor.
+    pub(crate) fn open(first: Deadline) -> io::Result<(Self, OwnedFd)> {
+        let (ours, theirs) = UnixStream::pair()?;
+        let stdin = stdin();
+        let descriptors = [stdin.as_fd()];
+        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+        let mut control = SendAncillaryBuffer::new(&mut space);
+        control.push(SendAncillaryMessage::ScmRights(&descriptors));
+        let message = first.to_message();
+        sendmsg(&ours, &[IoSlice::new(message.as_flattened())], &mut control, SendFlags::empty())?;
+        // A supervisor that is stopped must not block `chisme run`.
+        ours.set_nonblocking(true)?;
+        Ok((Self(ours), theirs.into()))
+    }
+
+    /// Moves the deadline. If that fails, the program ends at the old deadline.
+    pub(crate) fn extend(&self, deadline: Deadline) {
+        _ = (&self.0).write(deadline.to_message().as_flattened());
+    }
+
+    /// Makes the supervisor stop the program now.
+    pub(crate) fn end_term(&self) {
+        _ = self.0.shutdown(Shutdown::Write);
+    }
+
+    /// Returns whether the supervisor has stopped the program because its term had ended.
+    pub(crate) fn has_stopped_program(&self) -> bool {
+        matches!((&self.0).read(&mut [0]), Ok(1))
+    }
+}
+
+/// The end of the channel in the supervisor.
+pub(crate) struct DeadlineReceiver {
+    socket: UnixStream,
+    deadline: Mutex<Deadline>,
+}
+
+impl DeadlineReceiver {
+    /// Takes the channel from standard input. Also returns the standard input for the program.
+    pub(crate) fn from_stdin() -> io::Result<(Self, OwnedFd)> {
+        let socket = UnixStream::from(stdin().as_fd().try_clone_to_owned()?);
+        let mut message = Message::default();
+        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+        let mut control = RecvAncillaryBuffer::new(&mut space);
+        let mut buffers = [IoSliceMut::new(message.as_flattened_mut())];
+        recvmsg(&socket, &mut buffers, &mut control, RecvFlags::empty())?;
+        let Some(RecvAncillaryMessage::ScmRights(mut descriptors)) = control.drain().next() else {
+            return Err(ErrorKind::InvalidData.into());
+        };
+        let program_input = descriptors.next().ok_or(ErrorKind::InvalidData)?;
+        fcntl_setfd(&program_input, FdFlags::CLOEXEC)?;
+        let deadline = Mutex::new(Deadline::from_message(message));
+        Ok((Self { socket, deadline }, program_input))
+    }
+
+    pub(crate) fn deadline(&self) -> Deadline {
+        *self.deadline.lock()
+    }
+
+    /// Blocks until the deadline has passed, or `chisme run` has ended the term or exited.
+    pub(crate) fn wait_for_end_of_term(&self) {
+        loop {
+            // Extensions are read first, because this process may have been stopped while they
+            // arrived.
+            let wait = self.deadline().time_left();
+            match self.receive(wait.clamp(Duration::from_millis(1), CLOCK_CHECK_INTERVAL)) {
+                Ok(deadline) => *self.deadline.lock() = deadline,
+                Err(error)
+                    if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) =>
+                {
+                    if self.deadline().time_left().is_zero() {
+                        return;
+                    }
+                }
+                Err(_) => {
+                    let mut deadline = self.deadline.lock();
+                    deadline.term_ends = deadline.term_ends.min(uptime());
+                    return;
+                }
+            }
+        }
+    }
+
+    /// Blocks until the stop time is over.
+    pub(crate) fn wait_for_stop_time(&self) {
+        while !self.deadline().time_to_stop().is_zero() {
+            std::thread::sleep(self.deadline().time_to_stop().min(CLOCK_CHECK_INTERVAL));
+        }
+    }
+
+    /// Tells `chisme run` that the exit status of the program is not its own choice.
+    pub(crate) fn report_stop(&self) {
+        _ = (&self.socket).write(&[0]);
+    }
+
+    fn receive(&self, timeout: Duration) -> io::Result<Deadline> {
+        let mut message = Message::default();
+        self.socket.set_read_timeout(Some(timeout))?;
+        (&self.socket).read_exact(message.as_flattened_mut())?;
+        Ok(Deadline::from_message(message))
+    }
+}

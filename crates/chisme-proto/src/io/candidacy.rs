@@ -1,0 +1,127 @@
+//! The commands and outputs of leader election and key ownership.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::{
+    Claim, ClaimId, Instant, LeaseTime, MAX_CANDIDACIES, MAX_PARTICIPANTS, MAX_SERVICE_NAME_BYTES,
+    Subject, Term,
+};
+
+/// Identifies a candidacy on this node. The driver chooses an id that it has not used before.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct CandidacyId(pub u64);
+
+/// What a candidacy is for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Goal {
+    /// Lead the job with this name.
+    Lead(String),
+    /// Own keys of a service, while an instance in this node's record is running.
+    OwnKeys {
+        /// The name of the service.
+        service: String,
+        /// The id of the instance.
+        instance: String,
+        /// See [`Claim::hash_seed`].
+        hash_seed: u64,
+    },
+}
+
+impl Goal {
+    /// Returns what the participants with this goal decide together.
+    pub fn subject(&self) -> Subject {
+        match self {
+            Self::Lead(job) => Subject::Job(job.clone()),
+            Self::OwnKeys { service, .. } => Subject::Keys(service.clone()),
+        }
+    }
+}
+
+/// A command for one candidacy.
+///
+/// A candidacy votes by itself. It asks for votes only while the application repeats `Campaign` or
+/// `Renew` every [`LeaseTime::command_interval`], so an application that hangs loses what it holds.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum CandidacyCommand {
+    /// Begin the candidacy. The result is
+    /// [`Output::CandidacyBegun`](crate::Output::CandidacyBegun).
+    Begin {
+        /// What the candidacy is for.
+        goal: Goal,
+        /// The maximum number of participants that run at once, from 1 to [`MAX_PARTICIPANTS`].
+        bound: usize,
+        /// The lease, which must be the same on all participants.
+        lease: LeaseTime,
+    },
+    /// Try to become the leader. For keys: take the instance's share, and keep it.
+    Campaign,
+    /// Keep this term.
+    Renew(Term),
+    /// Give the votes of this term back, because its work has stopped.
+    Resign(Term),
+    /// End the candidacy. Its work has stopped.
+    Withdraw,
+}
+
+/// Why a candidacy could not begin.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum CandidacyError {
+    /// The name is not a valid service name.
+    #[error(
+        "invalid name {0:?}: expected 1 to {MAX_SERVICE_NAME_BYTES} letters, digits, '_', '-', '.', '/' and '#'"
+    )]
+    Name(String),
+    /// The bound is 0, or more than [`MAX_PARTICIPANTS`].
+    #[error("invalid bound {0}: expected a number from 1 to {MAX_PARTICIPANTS}")]
+    Bound(usize),
+    /// A node has one vote for each subject.
+    #[error("this node is already a candidate for {0}")]
+    AlreadyCandidate(Subject),
+    /// The node has [`MAX_CANDIDACIES`] candidacies.
+    #[error("a node can be a candidate for at most {MAX_CANDIDACIES} jobs and sharded services")]
+    TooMany,
+    /// The node is leaving its cluster.
+    #[error("the node is leaving")]
+    Leaving,
+}
+
+/// What a majority has granted to a candidacy.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Grant {
+    /// What the candidacy may do.
+    pub right: Right,
+    /// When the grant ends, unless a later output extends it.
+    pub until: Instant,
+    /// How long the work may go on after that.
+    pub stop_time: Duration,
+}
+
+/// What a [`Grant`] allows.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Right {
+    /// Lead the job in this term.
+    Lead(Term),
+    /// Assign each key to the claim with the highest score, and with the highest id among equal
+    /// scores.
+    AssignKeys {
+        /// All claims that may be in force, in ascending order.
+        claims: Arc<[Claim]>,
+        /// Whether this node may serve the keys that it wins.
+        own: OwnClaim,
+    },
+}
+
+/// The state of this node's [`Claim`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OwnClaim {
+    /// The instance is not running, or has weight 0.
+    Absent,
+    /// Another instance may not know of the claim yet, and may still serve its keys.
+    Settling,
+    /// The claim is in force.
+    Settled(ClaimId),
+}

@@ -1,0 +1,335 @@
+//! One candidacy of this node: finds its voters, carries its messages, and reports what it is
+//! granted.
+
+use std::collections::VecDeque;
+
+use rand::RngExt;
+
+use super::election::Election;
+use super::round::Round;
+use super::sharding::Sharding;
+use crate::context::{Action, Context};
+use crate::membership::Peer;
+use crate::types::NameHash;
+use crate::wire::{Body, Holder, LeaseBody, LeaseMessage, Work};
+use crate::{
+    CandidacyCommand, CandidacyId, Goal, Grant, Instant, LeaseTime, MAX_PARTICIPANTS, MemberState,
+    Output, Participant, QuorumConflict, Record, Right, Subject,
+};
+
+/// The maximum number of voters that a candidacy asks. Crashed participants stay in the member
+/// table for a while, beside their replacements.
+const MAX_VOTERS: usize = 2 * MAX_PARTICIPANTS;
+
+#[derive(Debug)]
+pub(super) struct Candidacy {
+    pub(super) id: CandidacyId,
+    subject: Subject,
+    role: Role,
+    /// What this node's record says about the candidacy.
+    announced: Participant,
+    /// The longest lease that this candidacy has seen.
+    lease: LeaseTime,
+    voters: Vec<NameHash>,
+    majority: usize,
+    /// Since when the member table has called for a larger majority than a grant rests on.
+    larger_majority_since: Option<Instant>,
+    /// What the driver was last told.
+    grant: Option<Grant>,
+    logged_conflict: Option<QuorumConflict>,
+    pub(super) deadline: Option<Instant>,
+}
+
+#[derive(Debug)]
+enum Role {
+    Election(Election),
+    Sharding(Sharding),
+}
+
+impl Candidacy {
+    pub(super) fn begin(
+        id: CandidacyId,
+        goal: Goal,
+        bound: u16,
+        lease: LeaseTime,
+        cx: &mut Context<'_>,
+    ) -> Self {
+        let subject = goal.subject();
+        let role = match goal {
+            Goal::Lead(_) => Role::Election(Election::new(Holder(cx.rng.random()), cx.now)),
+            Goal::OwnKeys { instance, hash_seed, .. } => {
+                Role::Sharding(Sharding::new(instance, hash_seed, cx.now))
+            }
+        };
+        let announced = Participant { bound, lease, lease_in_use: lease, term: None };
+        cx.act(Action::Announce(subject.clone(), Some(announced)));
+        Self {
+            id,
+            subject,
+            role,
+            announced,
+            lease,
+            voters: vec![cx.local.hash],
+            majority: Participant::majority(&[announced]),
+            larger_majority_since: None,
+            grant: None,
+            logged_conflict: None,
+            deadline: None,
+        }
+    }
+
+    pub(super) fn handle_command(&mut self, command: &CandidacyCommand, cx: &mut Context<'_>) {
+        self.find_voters(cx);
+        self.run(None, cx, |role, round| match (role, command) {
+            (Role::Election(election), CandidacyCommand::Campaign) => election.campaign(round),
+            (Role::Sharding(sharding), CandidacyCommand::Campaign) => sharding.campaign(round),
+            (Role::Election(election), CandidacyCommand::Renew(term)) => {
+                election.renew(*term, round);
+            }
+            (Role::Election(election), CandidacyCommand::Resign(term)) => {
+                election.resign(*term, round);
+            }
+            _ => {}
+        });
+    }
+
+    pub(super) fn handle_timeout(&mut self, cx: &mut Context<'_>) {
+        self.find_voters(cx);
+        self.run(None, cx, |_, _| {});
+    }
+
+    pub(super) fn handle_datagram(&mut self, peer: &Peer, body: LeaseBody, cx: &mut Context<'_>) {
+        if body.lease > self.lease {
+            self.lease = body.lease;
+            self.role.forget_votes();
+        }
+        if is_answer(&body.message) {
+            // The voter has promised less than this candidacy would count on.
+            if body.lease < self.lease {
+                return;
+            }
+            if !self.voters.contains(&peer.hash) {
+                return;
+            }
+        }
+        self.run(Some(peer), cx, |role, round| role.handle_message(peer.hash, body.message, round));
+    }
+
+    /// Follows a change of this node's services.
+    pub(super) fn follow(&mut self, record: &Record, cx: &mut Context<'_>) {
+        self.find_voters(cx);
+        self.run(None, cx, |role, round| {
+            if let Role::Sharding(sharding) = role {
+                sharding.follow(record, round);
+            }
+        });
+    }
+
+    /// Ends the candidacy, and gives its votes back.
+    pub(super) fn end(mut self, work: Work, cx: &mut Context<'_>) {
+        self.find_voters(cx);
+        let mut round = round(self.lease, &self.voters, self.majority, cx);
+        match &mut self.role {
+            Role::Election(election) => election.give_up(work, &mut round),
+            Role::Sharding(sharding) => sharding.release_claim(&mut round),
+        }
+        let releases = round.outbox;
+        self.report(None, cx);
+        for (to, message) in releases {
+            self.send(to, message, None, cx);
+        }
+        cx.act(Action::Announce(self.subject, None));
+    }
+
+    fn find_voters(&mut self, cx: &Context<'_>) {
+        let mut participants = vec![self.announced];
+        self.voters = vec![cx.local.hash];
+        for member in cx.members.iter() {
+            let Some(published) = &member.record else { continue };
+            let Some(other) = published.record.candidacies.get(&self.subject) else { continue };
+            if member.is_up() {
+                participants.push(*other);
+            }
+            // A long lease outlasts a short partition, but membership may take longer to heal.
+            let may_return =
+                member.state() == MemberState::Down && cx.now - member.since < self.lease.length();
+            if member.is_up() || may_return {
+                self.voters.push(member.hash());
+            }
+        }
+        self.voters.truncate(MAX_VOTERS);
+        self.set_majority(Participant::majority(&participants), cx.now);
+
+        let conflict = Participant::conflict(&participants);
+        if let Some(new) = conflict
+            && conflict != self.logged_conflict
+        {
+            tracing::warn!("{}: {new}", self.subject);
+        }
+        self.logged_conflict = conflict;
+    }
+
+    /// A holder raises its majority only after two leases, when new participants can vote for it.
+    /// Otherwise a crashed participant and its replacement, which both count for a few seconds,
+    /// would end a healthy leader's term.
+    fn set_majority(&mut self, majority: usize, now: Instant) {
+        if majority > self.majority && self.grant.is_some() {
+            let since = *self.larger_majority_since.get_or_insert(now);
+            if now - since < 2 * self.lease.length() {
+                return;
+            }
+        }
+        self.larger_majority_since = None;
+        self.majority = majority;
+    }
+
+    /// Handles one input, and then the messages that this node sends to itself as one of the
+    /// voters.
+    fn run(
+        &mut self,
+        sender: Option<&Peer>,
+        cx: &mut Context<'_>,
+        input: impl FnOnce(&mut Role, &mut Round<'_>),
+    ) {
+        let own = cx.local.hash;
+        let mut round = round(self.lease, &self.voters, self.majority, cx);
+        input(&mut self.role, &mut round);
+        self.role.step(&mut round);
+        let mut outgoing = Vec::new();
+        while let Some((to, message)) = round.outbox.pop_front() {
+            if to == own {
+                self.role.handle_message(own, message, &mut round);
+                self.role.step(&mut round);
+            } else {
+                outgoing.push((to, message));
+            }
+        }
+        let grant = self.role.grant(&round);
+        let grant_end = grant.as_ref().map(|grant| grant.until);
+        self.deadline = self.role.deadline(&round).into_iter().chain(grant_end).min();
+
+        // The application must know that a grant has ended before a release lets others take over.
+        self.report(grant, cx);
+        for (to, message) in outgoing {
+            self.send(to, message, sender, cx);
+        }
+        self.announce(cx);
+    }
+
+    fn report(&mut self, grant: Option<Grant>, cx: &mut Context<'_>) {
+        if grant != self.grant {
+            self.grant.clone_from(&grant);
+            cx.output(Output::Granted { candidacy: self.id, grant });
+        }
+    }
+
+    fn announce(&mut self, cx: &mut Context<'_>) {
+        let term = match self.grant {
+            Some(Grant { right: Right::Lead(term), .. }) => Some(term),
+            _ => None,
+        };
+        let participant = Participant { lease_in_use: self.lease, term, ..self.announced };
+        if participant != self.announced {
+            self.announced = participant;
+            cx.act(Action::Announce(self.subject.clone(), Some(participant)));
+        }
+    }
+
+    fn send(
+        &self,
+        to: NameHash,
+        message: LeaseMessage,
+        sender: Option<&Peer>,
+        cx: &mut Context<'_>,
+    ) {
+        let asker = sender.filter(|_| is_answer(&message));
+        let body = LeaseBody { subject: self.subject.clone(), lease: self.lease, message };
+        if let Some(peer) = asker {
+            cx.send(peer.from, peer.session, Body::Lease(body));
+        } else if let Some(member) = cx.members.find(to) {
+            cx.send_to(member.id(), Body::Lease(body));
+        }
+    }
+}
+
+fn round<'a>(
+    lease: LeaseTime,
+    voters: &'a [NameHash],
+    majority: usize,
+    cx: &'a mut Context<'_>,
+) -> Round<'a> {
+    let unix_millis = cx.local.clock.unix_millis(cx.now);
+    Round {
+        now: cx.now,
+        unix_millis,
+        lease,
+        voters,
+        majority,
+        rng: cx.rng,
+        outbox: VecDeque::new(),
+    }
+}
+
+const fn is_answer(message: &LeaseMessage) -> bool {
+    matches!(message, LeaseMessage::Vote(_) | LeaseMessage::RosterPage(_))
+}
+
+impl Role {
+    fn handle_message(&mut self, from: NameHash, message: LeaseMessage, round: &mut Round<'_>) {
+        match (self, message) {
+            (Self::Election(election), LeaseMessage::VoteRequest(request)) => {
+                let vote = election.handle_request(request, round);
+                round.send(from, LeaseMessage::Vote(vote));
+            }
+            (Self::Election(election), LeaseMessage::Vote(vote)) if vote.sent <= round.now => {
+                election.handle_vote(from, vote, round);
+            }
+            (Self::Election(election), LeaseMessage::ReleaseTerm(release)) => {
+                election.handle_release(release, round);
+            }
+            (Self::Sharding(sharding), LeaseMessage::RosterRequest(request)) => {
+                for page in sharding.handle_request(request, round) {
+                    round.send(from, LeaseMessage::RosterPage(page));
+                }
+            }
+            (Self::Sharding(sharding), LeaseMessage::RosterPage(page))
+                if page.sent <= round.now =>
+            {
+                sharding.handle_page(from, page);
+            }
+            (Self::Sharding(sharding), LeaseMessage::ReleaseClaim(id)) => {
+                sharding.handle_release(id, round);
+            }
+            // Only a faulty member sends anything else.
+            _ => {}
+        }
+    }
+
+    fn step(&mut self, round: &mut Round<'_>) {
+        match self {
+            Self::Election(election) => election.step(round),
+            Self::Sharding(sharding) => sharding.step(round),
+        }
+    }
+
+    fn deadline(&self, round: &Round<'_>) -> Option<Instant> {
+        match self {
+            Self::Election(election) => election.deadline(round.lease, round.now),
+            Self::Sharding(sharding) => sharding.deadline(round.now),
+        }
+    }
+
+    fn grant(&self, round: &Round<'_>) -> Option<Grant> {
+        match self {
+            Self::Election(election) => election.grant(round.now),
+            Self::Sharding(sharding) => sharding.grant(round),
+        }
+    }
+
+    fn forget_votes(&mut self) {
+        match self {
+            Self::Election(election) => election.forget_votes(),
+            Self::Sharding(sharding) => sharding.forget_votes(),
+        }
+    }
+}

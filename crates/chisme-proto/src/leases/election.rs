@@ -1,0 +1,282 @@
+//! A candidate for a job: polls the voters, campaigns, and renews its term.
+//!
+//! ```text
+//! Following ──> BackingOff ──> Polling ──> Campaigning ──> Leading
+//!           own voter     random      a majority      a majority
+//!           is free       wait        is free         has promised
+//! ```
+//!
+//! Every state leads back to `Following`. The backoff and the poll only help an election to finish.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use rand::RngExt;
+
+use super::round::Round;
+use super::voter::Voter;
+use crate::types::NameHash;
+use crate::wire::{Holder, LeaseMessage, Purpose, ReleaseTerm, Vote, VoteRequest, Work};
+use crate::{Grant, Instant, LeaseTime, Right, Term};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum State {
+    Following {
+        not_before: Instant,
+    },
+    BackingOff {
+        until: Instant,
+    },
+    /// Without a poll, a candidate that can send but not receive would bind the voters for ever.
+    Polling,
+    /// Ends when one of the voters that were `free` in the poll refuses.
+    Campaigning {
+        term: Term,
+        until: Instant,
+        free: Vec<NameHash>,
+    },
+    /// Lasts for `stop_time` after the end of the term, unless the application resigns earlier.
+    Leading {
+        term: Term,
+        until: Instant,
+        stop_time: Duration,
+    },
+}
+
+#[derive(Debug)]
+pub(super) struct Election {
+    holder: Holder,
+    voter: Voter,
+    state: State,
+    /// For each voter, when this candidate sent the last request that the voter has granted in this
+    /// state.
+    votes: BTreeMap<NameHash, Instant>,
+    next_requests: Instant,
+    /// The highest term that this candidate has used or heard of.
+    highest_term: Term,
+    /// The number of failed campaigns since this candidate last saw a leader.
+    failures: u32,
+    /// Until when the application wants to become the leader, and until when it wants to stay the
+    /// leader.
+    campaign_until: Instant,
+    renew_until: Instant,
+}
+
+impl Election {
+    pub(super) const fn new(holder: Holder, now: Instant) -> Self {
+        Self {
+            holder,
+            voter: Voter::new(now),
+            state: State::Following { not_before: now },
+            votes: BTreeMap::new(),
+            next_requests: now,
+            highest_term: Term::ZERO,
+            failures: 0,
+            campaign_until: now,
+            renew_until: now,
+        }
+    }
+
+    pub(super) fn grant(&self, now: Instant) -> Option<Grant> {
+        let State::Leading { term, until, stop_time } = self.state else { return None };
+        (now < until).then_some(Grant { right: Right::Lead(term), until, stop_time })
+    }
+
+    pub(super) fn campaign(&mut self, round: &Round<'_>) {
+        self.campaign_until = round.command_expiry();
+    }
+
+    pub(super) fn renew(&mut self, term: Term, round: &Round<'_>) {
+        if self.term() == Some(term) {
+            self.renew_until = round.command_expiry();
+        }
+    }
+
+    pub(super) fn resign(&mut self, term: Term, round: &mut Round<'_>) {
+        if self.term() == Some(term) {
+            // The other candidates go first.
+            self.enter(State::Following { not_before: round.now + round.lease.command_interval() });
+        }
+        self.release(term, Work::Stopped, round);
+    }
+
+    /// Ends the present campaign or term.
+    pub(super) fn give_up(&mut self, work: Work, round: &mut Round<'_>) {
+        match self.state {
+            State::Campaigning { term, .. } => self.release(term, Work::Stopped, round),
+            State::Leading { term, .. } => self.release(term, work, round),
+            _ => {}
+        }
+        self.enter(State::Following { not_before: round.now });
+    }
+
+    /// Discards the votes, because a longer lease is in use. A leader keeps the time that they have
+    /// given it.
+    pub(super) fn forget_votes(&mut self) {
+        self.votes.clear();
+    }
+
+    /// Makes the transitions that depend on time, and sends the requests that are due.
+    pub(super) fn step(&mut self, round: &mut Round<'_>) {
+        let now = round.now;
+        let may_campaign = now < self.campaign_until && now >= self.voter.free_at(round.lease);
+        match self.state {
+            State::Following { not_before } if may_campaign => {
+                let until = now.max(not_before) + self.backoff(round);
+                self.enter(State::BackingOff { until });
+            }
+            State::BackingOff { .. } | State::Polling if !may_campaign => {
+                self.enter(State::Following { not_before: now });
+            }
+            State::BackingOff { until } if now >= until => self.enter(State::Polling),
+            State::Campaigning { until, .. } if now >= until => self.fail_campaign(round),
+            State::Leading { until, stop_time, .. } if now >= until + stop_time => {
+                self.enter(State::Following { not_before: now });
+            }
+            _ => {}
+        }
+        self.send_requests(round);
+    }
+
+    /// Returns when [`step`](Self::step) is due.
+    pub(super) fn deadline(&self, lease: LeaseTime, now: Instant) -> Option<Instant> {
+        match self.state {
+            State::Following { .. } => {
+                let free_at = self.voter.free_at(lease).max(now);
+                (free_at < self.campaign_until).then_some(free_at)
+            }
+            State::BackingOff { until } => Some(until),
+            State::Polling => Some(self.next_requests),
+            State::Campaigning { until, .. } => Some(until.min(self.next_requests)),
+            State::Leading { until, stop_time, .. } if now >= until => Some(until + stop_time),
+            State::Leading { until, .. } if now >= self.renew_until => Some(until),
+            State::Leading { until, .. } => Some(until.min(self.next_requests)),
+        }
+    }
+
+    fn send_requests(&mut self, round: &mut Round<'_>) {
+        let now = round.now;
+        if now < self.next_requests {
+            return;
+        }
+        let purpose = match self.state {
+            State::Polling => Purpose::Poll,
+            State::Campaigning { term, .. } => Purpose::Elect(term),
+            State::Leading { term, until, .. } if now < self.renew_until.min(until) => {
+                Purpose::Renew(term)
+            }
+            _ => return,
+        };
+        self.next_requests = now + round.lease.retry_interval();
+        self.votes.retain(|_, sent| now - *sent < round.lease.length());
+        let request = VoteRequest { holder: self.holder, purpose, sent: now };
+        for voter in round.voters {
+            if round.is_due(self.votes.get(voter).copied()) {
+                round.send(*voter, LeaseMessage::VoteRequest(request));
+            }
+        }
+    }
+
+    pub(super) fn handle_request(&mut self, request: VoteRequest, round: &mut Round<'_>) -> Vote {
+        match (&self.state, request.purpose) {
+            // Of two simultaneous campaigns, the one with the lower term gives way.
+            (&State::Campaigning { term, .. }, Purpose::Elect(other)) if other > term => {
+                self.fail_campaign(round);
+                // This node's own voter must be free before it answers.
+                let release = ReleaseTerm { holder: self.holder, term, work: Work::Stopped };
+                self.handle_release(release, round);
+            }
+            (_, Purpose::Renew(_)) => self.failures = 0,
+            _ => {}
+        }
+        self.voter.answer(request, round.lease, round.now)
+    }
+
+    pub(super) fn handle_release(&mut self, release: ReleaseTerm, round: &Round<'_>) {
+        self.voter.release(release, round.lease, round.now);
+    }
+
+    pub(super) fn handle_vote(&mut self, voter: NameHash, vote: Vote, round: &mut Round<'_>) {
+        let now = round.now;
+        self.highest_term = self.highest_term.max(vote.highest_term);
+        match (&self.state, vote.purpose) {
+            (State::Polling, Purpose::Poll) if vote.is_granted => {
+                let end = self.count(voter, vote, round);
+                if end.is_some_and(|end| now < end) {
+                    self.begin_campaign(round);
+                }
+            }
+            (&State::Campaigning { term, until, ref free }, Purpose::Elect(asked))
+                if asked == term =>
+            {
+                if now >= until || (!vote.is_granted && free.contains(&voter)) {
+                    return self.fail_campaign(round);
+                }
+                if !vote.is_granted {
+                    return;
+                }
+                let Some(end) = self.count(voter, vote, round) else { return };
+                let stop_time = round.lease.stop_time();
+                // Not `enter`, because the votes of the campaign still count.
+                self.state = State::Leading { term, until: end.before(stop_time), stop_time };
+            }
+            (&State::Leading { term, until, stop_time }, Purpose::Renew(asked))
+                if asked == term && vote.is_granted && now < until =>
+            {
+                let Some(end) = self.count(voter, vote, round) else { return };
+                let until = until.max(end.before(stop_time));
+                self.state = State::Leading { term, until, stop_time };
+            }
+            _ => {}
+        }
+    }
+
+    /// Adds a vote, and returns until when the votes are a majority.
+    fn count(&mut self, voter: NameHash, vote: Vote, round: &Round<'_>) -> Option<Instant> {
+        let latest = self.votes.entry(voter).or_insert(vote.sent);
+        *latest = vote.sent.max(*latest);
+        round.promised_until(self.votes.values().copied().collect())
+    }
+
+    fn begin_campaign(&mut self, round: &mut Round<'_>) {
+        // The clock has only milliseconds. Random microseconds keep simultaneous campaigns apart.
+        let micros = round.rng.random_range(0..1_000);
+        let time_of_day = round.unix_millis.saturating_mul(1_000).saturating_add(micros);
+        let term = Term(time_of_day.max(self.highest_term.0 + 1)).min(Term::MAX);
+        self.highest_term = term;
+        // A longer campaign could win with a term that is older than the last leader's.
+        let until = round.now + round.lease.length() * 3 / 5;
+        let free = self.votes.keys().copied().collect();
+        self.enter(State::Campaigning { term, until, free });
+    }
+
+    fn fail_campaign(&mut self, round: &mut Round<'_>) {
+        self.failures = self.failures.saturating_add(1);
+        self.give_up(Work::Stopped, round);
+    }
+
+    /// Returns a random wait. Its range doubles after each failed campaign, because the campaigns
+    /// of distant candidates take longer, and keep colliding.
+    fn backoff(&self, round: &mut Round<'_>) -> Duration {
+        let first = round.lease.retry_interval() / 2;
+        let longest = first.saturating_mul(2_u32.saturating_pow(self.failures));
+        longest.min(round.lease.length()) * round.rng.random_range(0..1_000) / 1_000
+    }
+
+    fn release(&self, term: Term, work: Work, round: &mut Round<'_>) {
+        round.release(&LeaseMessage::ReleaseTerm(ReleaseTerm { holder: self.holder, term, work }));
+    }
+
+    const fn term(&self) -> Option<Term> {
+        match self.state {
+            State::Leading { term, .. } => Some(term),
+            _ => None,
+        }
+    }
+
+    fn enter(&mut self, state: State) {
+        self.state = state;
+        self.votes.clear();
+        self.next_requests = Instant::default();
+    }
+}

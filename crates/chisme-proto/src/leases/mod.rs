@@ -1,0 +1,141 @@
+//! Leader election and key ownership by majority leases, without a disk.
+//!
+//! 1. Every candidate is also a voter. A vote is a promise to vote for nobody else for one lease.
+//! 2. A new candidacy waits for one lease before it votes.
+//! 3. A leader needs votes from a majority of the bound. A vote counts from when it was requested.
+//! 4. A leader whose work has stopped gives the votes back.
+//!
+//! Suppose that two leaders work at the same time. Their voters are disjoint (rule 1), so together
+//! they outnumber the bound. Each has voted within the last lease (rule 3), and had run for a lease
+//! by then (rule 2). So all of them were running one lease ago, which the bound rules out.
+//!
+//! This follows PaxosLease (Trencseni, Gazso and Reinhardt, 2012), with a bound in place of a fixed
+//! list of voters. `tests/model/lease.pml` in the repository checks the rules with spin.
+//!
+//! | file | subject |
+//! |---|---|
+//! | `candidacy` | connects one election or sharding to the members, the network and the driver |
+//! | `election`, `voter` | both sides of the vote for a job |
+//! | `sharding`, `roster` | both sides of the same promise for keys, which a voter gives to many |
+//! | `round` | what all four know during one step, and rule 3 |
+
+mod candidacy;
+mod election;
+mod roster;
+mod round;
+mod sharding;
+#[cfg(test)]
+mod tests;
+mod voter;
+
+use std::collections::BTreeMap;
+
+use self::candidacy::Candidacy;
+use crate::context::{Context, Timer};
+use crate::membership::Peer;
+use crate::types::check_service_name;
+use crate::wire::{LeaseBody, Work};
+use crate::{
+    CandidacyCommand, CandidacyError, CandidacyId, Goal, LeaseTime, MAX_CANDIDACIES,
+    MAX_PARTICIPANTS, Record, Subject, Usage,
+};
+
+#[derive(Debug, Default)]
+pub(crate) struct Leases {
+    candidacies: BTreeMap<Subject, Candidacy>,
+}
+
+impl Leases {
+    pub(crate) fn begin(
+        &mut self,
+        id: CandidacyId,
+        goal: Goal,
+        bound: usize,
+        lease: LeaseTime,
+        cx: &mut Context<'_>,
+    ) -> Result<(), CandidacyError> {
+        let subject = goal.subject();
+        if check_service_name(subject.name()).is_err() {
+            return Err(CandidacyError::Name(subject.name().to_owned()));
+        }
+        if !(1..=MAX_PARTICIPANTS).contains(&bound) {
+            return Err(CandidacyError::Bound(bound));
+        }
+        if self.candidacies.contains_key(&subject) {
+            return Err(CandidacyError::AlreadyCandidate(subject));
+        }
+        if self.candidacies.len() >= MAX_CANDIDACIES {
+            return Err(CandidacyError::TooMany);
+        }
+        let bound = u16::try_from(bound).expect("MAX_PARTICIPANTS fits");
+        self.candidacies.insert(subject, Candidacy::begin(id, goal, bound, lease, cx));
+        Ok(())
+    }
+
+    /// Handles a command for a candidacy that has begun. Ignores it if the candidacy has ended.
+    pub(crate) fn handle_command(
+        &mut self,
+        id: CandidacyId,
+        command: &CandidacyCommand,
+        cx: &mut Context<'_>,
+    ) {
+        let mut all = self.candidacies.iter_mut();
+        let Some((subject, candidacy)) = all.find(|(_, one)| one.id == id) else { return };
+        if *command == CandidacyCommand::Withdraw {
+            let subject = subject.clone();
+            let candidacy = self.candidacies.remove(&subject).expect("it was found");
+            candidacy.end(Work::Stopped, cx);
+        } else {
+            candidacy.handle_command(command, cx);
+        }
+        self.set_timer(cx);
+    }
+
+    pub(crate) fn handle_datagram(&mut self, peer: &Peer, body: LeaseBody, cx: &mut Context<'_>) {
+        // The sender's state does not matter: its release may arrive after its leave.
+        if cx.members.in_session(peer.hash, peer.session).is_none() {
+            return;
+        }
+        let Some(candidacy) = self.candidacies.get_mut(&body.subject) else { return };
+        candidacy.handle_datagram(peer, body, cx);
+        self.set_timer(cx);
+    }
+
+    pub(crate) fn due(&mut self, cx: &mut Context<'_>) {
+        for candidacy in self.candidacies.values_mut() {
+            if candidacy.deadline.is_some_and(|deadline| deadline <= cx.now) {
+                candidacy.handle_timeout(cx);
+            }
+        }
+        self.set_timer(cx);
+    }
+
+    /// Makes or releases the claims of this node's instances, as their status requires.
+    pub(crate) fn follow(&mut self, record: &Record, cx: &mut Context<'_>) {
+        for (subject, candidacy) in &mut self.candidacies {
+            if matches!(subject, Subject::Keys(_)) {
+                candidacy.follow(record, cx);
+            }
+        }
+        self.set_timer(cx);
+    }
+
+    /// Ends all candidacies, because the node leaves. The work of a leader may still be running.
+    pub(crate) fn stop(&mut self, cx: &mut Context<'_>) {
+        for candidacy in std::mem::take(&mut self.candidacies).into_values() {
+            candidacy.end(Work::Stopping, cx);
+        }
+        self.set_timer(cx);
+    }
+
+    fn set_timer(&self, cx: &mut Context<'_>) {
+        match self.candidacies.values().filter_map(|candidacy| candidacy.deadline).min() {
+            Some(deadline) => cx.timers.set(Timer::Leases, deadline),
+            None => cx.timers.clear(Timer::Leases),
+        }
+    }
+
+    pub(crate) fn usage(&self) -> Usage {
+        Usage::new("candidacies", self.candidacies.len(), MAX_CANDIDACIES)
+    }
+}

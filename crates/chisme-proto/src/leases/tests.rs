@@ -1,0 +1,96 @@
+//! The rules of the voters, each at its edge. `chisme/tests/testkit/coordination` has whole
+//! elections.
+
+use super::roster::Roster;
+use super::voter::Voter;
+use crate::wire::{Holder, Purpose, ReleaseTerm, RosterDigest, RosterRequest, VoteRequest, Work};
+use crate::{Claim, ClaimId, Instant, LeaseTime, Term};
+
+const A: Holder = Holder(1);
+const B: Holder = Holder(2);
+
+const fn at(millis: u64) -> Instant {
+    Instant::from_nanos(millis * 1_000_000)
+}
+
+fn grants(voter: &mut Voter, holder: Holder, purpose: Purpose, millis: u64) -> bool {
+    let request = VoteRequest { holder, purpose, sent: at(0) };
+    voter.answer(request, LeaseTime::DEFAULT, at(millis)).is_granted
+}
+
+fn release(voter: &mut Voter, term: u64, work: Work, millis: u64) {
+    let release = ReleaseTerm { holder: A, term: Term(term), work };
+    voter.release(release, LeaseTime::DEFAULT, at(millis));
+}
+
+/// Returns a voter that has elected A in term 5, at 10 s.
+fn promised() -> Voter {
+    let mut voter = Voter::new(at(0));
+    assert!(grants(&mut voter, A, Purpose::Elect(Term(5)), 10_000));
+    voter
+}
+
+#[test]
+fn new_voter_waits_for_one_lease() {
+    let mut voter = Voter::new(at(0));
+    assert!(!grants(&mut voter, A, Purpose::Renew(Term(5)), 2_499));
+    assert!(grants(&mut voter, A, Purpose::Renew(Term(5)), 2_500));
+}
+
+#[test]
+fn promise_excludes_others_for_one_lease() {
+    let mut voter = promised();
+    assert!(grants(&mut voter, A, Purpose::Renew(Term(5)), 11_000));
+    assert!(!grants(&mut voter, B, Purpose::Elect(Term(6)), 13_499));
+    assert!(grants(&mut voter, B, Purpose::Elect(Term(6)), 13_500));
+}
+
+#[test]
+fn poll_binds_nobody() {
+    let mut voter = Voter::new(at(0));
+    assert!(grants(&mut voter, A, Purpose::Poll, 10_000));
+    assert!(grants(&mut voter, B, Purpose::Elect(Term(1)), 10_000));
+}
+
+#[test]
+fn new_leader_needs_a_higher_term() {
+    let mut voter = promised();
+    assert!(grants(&mut voter, A, Purpose::Elect(Term(5)), 10_100), "a request may be repeated");
+    assert!(!grants(&mut voter, B, Purpose::Elect(Term(5)), 20_000));
+    assert!(grants(&mut voter, B, Purpose::Elect(Term(6)), 20_000));
+}
+
+#[test]
+fn late_messages_of_an_earlier_term_do_not_end_a_promise() {
+    let mut voter = promised();
+    assert!(!grants(&mut voter, A, Purpose::Renew(Term(4)), 10_100));
+    release(&mut voter, 4, Work::Stopped, 10_200);
+    assert!(!grants(&mut voter, B, Purpose::Poll, 10_300));
+}
+
+#[test]
+fn renewal_that_a_release_has_overtaken_binds_nobody() {
+    let mut voter = promised();
+    release(&mut voter, 5, Work::Stopped, 10_100);
+    assert!(!grants(&mut voter, A, Purpose::Renew(Term(5)), 10_100));
+    assert!(grants(&mut voter, B, Purpose::Poll, 10_100));
+}
+
+#[test]
+fn work_that_is_stopping_gets_its_stop_time() {
+    let mut voter = promised();
+    release(&mut voter, 5, Work::Stopping, 10_000);
+    assert!(!grants(&mut voter, B, Purpose::Poll, 10_549));
+    assert!(grants(&mut voter, B, Purpose::Poll, 10_550));
+}
+
+#[test]
+fn claim_settles_after_one_lease_without_a_break() {
+    let claim = Claim { id: ClaimId(7), hash_seed: 0 };
+    let request = RosterRequest { claim: Some(claim), known: RosterDigest(0), sent: at(0) };
+    let mut roster = Roster::default();
+    for (millis, is_settled) in [(0, false), (2_499, false), (2_500, true), (5_000, false)] {
+        let pages = roster.answer(request, LeaseTime::DEFAULT, at(millis));
+        assert_eq!((pages[0].settled.is_some(), &pages[0].claims[..]), (is_settled, &[claim][..]));
+    }
+}

@@ -1,0 +1,83 @@
+//! The voter of an election, which promises its vote to one holder at a time.
+
+use crate::wire::{Holder, Purpose, ReleaseTerm, Vote, VoteRequest, Work};
+use crate::{Instant, LeaseTime, Term};
+
+#[derive(Debug)]
+pub(super) struct Voter {
+    started: Instant,
+    /// The last promise, which may have expired.
+    promise: Option<Promise>,
+    highest_term: Term,
+    /// The last release. It may have overtaken a renewal, which must not bind this voter again.
+    released: Option<(Holder, Term)>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Promise {
+    holder: Holder,
+    term: Term,
+    until: Instant,
+}
+
+impl Voter {
+    pub(super) const fn new(now: Instant) -> Self {
+        Self { started: now, promise: None, highest_term: Term::ZERO, released: None }
+    }
+
+    /// Returns from when this voter may vote for anybody.
+    pub(super) fn free_at(&self, lease: LeaseTime) -> Instant {
+        let promised_until = self.promise.map(|promise| promise.until).unwrap_or_default();
+        promised_until.max(self.first_vote_at(lease))
+    }
+
+    /// A new voter waits for one lease. It may replace a voter whose promise is still counted.
+    fn first_vote_at(&self, lease: LeaseTime) -> Instant {
+        self.started + lease.length()
+    }
+
+    pub(super) fn answer(&mut self, request: VoteRequest, lease: LeaseTime, now: Instant) -> Vote {
+        let VoteRequest { holder, purpose, sent } = request;
+        let is_granted = self.may_grant(holder, purpose, lease, now);
+        if is_granted && let Purpose::Elect(term) | Purpose::Renew(term) = purpose {
+            self.promise = Some(Promise { holder, term, until: now + lease.length() });
+            self.highest_term = self.highest_term.max(term);
+        }
+        Vote { purpose, sent, is_granted, highest_term: self.highest_term }
+    }
+
+    fn may_grant(&self, holder: Holder, purpose: Purpose, lease: LeaseTime, now: Instant) -> bool {
+        if now < self.first_vote_at(lease) {
+            return false;
+        }
+        let binding = self.promise.filter(|promise| now < promise.until);
+        if binding.is_some_and(|promise| promise.holder != holder) {
+            return false;
+        }
+        let (Purpose::Elect(term) | Purpose::Renew(term)) = purpose else { return true };
+        // A late request of an earlier term must not let that term's release end this promise.
+        if binding.is_some_and(|promise| term < promise.term) {
+            return false;
+        }
+        if self.released == Some((holder, term)) {
+            return false;
+        }
+        // A new leader needs a higher term, because the term is its fencing token.
+        let is_repeated = binding.is_some_and(|promise| promise.term == term);
+        matches!(purpose, Purpose::Renew(_)) || is_repeated || term > self.highest_term
+    }
+
+    pub(super) fn release(&mut self, release: ReleaseTerm, lease: LeaseTime, now: Instant) {
+        let ReleaseTerm { holder, term, work } = release;
+        self.released = Some((holder, term));
+        let Some(promise) = &mut self.promise else { return };
+        if (promise.holder, promise.term) != (holder, term) {
+            return;
+        }
+        let stopped = match work {
+            Work::Stopped => now,
+            Work::Stopping => now + lease.stop_time() + lease.drift_margin(),
+        };
+        promise.until = promise.until.min(stopped);
+    }
+}

@@ -1,0 +1,214 @@
+//! The values of leader election and key ownership. `leases` has the rules.
+
+use std::fmt;
+use std::time::Duration;
+
+/// The largest allowed bound on the candidates of a job, or on the instances that own keys.
+pub const MAX_PARTICIPANTS: usize = 256;
+
+/// The maximum number of jobs and sharded services in which one node takes part.
+pub const MAX_CANDIDACIES: usize = 64;
+
+/// What a majority decides.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Subject {
+    /// Who leads the job with this name.
+    Job(String),
+    /// Which instances own the keys of the service with this name.
+    Keys(String),
+}
+
+impl Subject {
+    /// Returns the name of the job or service.
+    pub fn name(&self) -> &str {
+        match self {
+            Self::Job(name) | Self::Keys(name) => name,
+        }
+    }
+}
+
+impl fmt::Display for Subject {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Job(name) => write!(f, "the job {name}"),
+            Self::Keys(name) => write!(f, "the keys of {name}"),
+        }
+    }
+}
+
+/// How long a voter keeps its promise, in whole milliseconds. All other times of an election
+/// derive from it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct LeaseTime(pub(crate) u16);
+
+impl LeaseTime {
+    /// The shortest lease.
+    pub const MIN: Self = Self(1_000);
+    /// The lease of a job that sets none.
+    pub const DEFAULT: Self = Self(2_500);
+    /// The longest lease.
+    pub const MAX: Self = Self(60_000);
+
+    /// Returns the lease of this length, or `None` if the length is not from 1 s to 60 s.
+    pub fn new(length: Duration) -> Option<Self> {
+        let lease = Self(u16::try_from(length.as_millis()).ok()?);
+        lease.is_valid().then_some(lease)
+    }
+
+    pub(crate) fn is_valid(self) -> bool {
+        (Self::MIN..=Self::MAX).contains(&self)
+    }
+
+    /// Returns the length of the lease.
+    pub const fn length(self) -> Duration {
+        Duration::from_millis(self.0 as u64)
+    }
+
+    /// Returns the part of the lease that is kept for stopping the work: a fifth.
+    pub fn stop_time(self) -> Duration {
+        self.length() / 5
+    }
+
+    /// Returns the part of the lease that a holder does not use, because its clock may be 1 % slow
+    /// and the clock of a voter 1 % fast.
+    pub(crate) fn drift_margin(self) -> Duration {
+        self.length() / 50
+    }
+
+    /// Returns the age at which a vote is renewed: 400 ms by default.
+    pub(crate) fn renewal_age(self) -> Duration {
+        self.length() * 4 / 25
+    }
+
+    /// Returns how often the application confirms that it wants votes: every 200 ms by default. A
+    /// longer lease does not stretch this time, so that handovers stay fast.
+    pub fn command_interval(self) -> Duration {
+        self.min(Self::DEFAULT).renewal_age() / 2
+    }
+
+    /// Returns the time between two copies of an unanswered request: 100 ms by default. That is 16
+    /// attempts for each renewal, so a leader survives 30 % packet loss.
+    pub(crate) fn retry_interval(self) -> Duration {
+        self.command_interval() / 2
+    }
+}
+
+/// The number of a leadership term, for use as a fencing token.
+///
+/// It is the time of the election in Unix microseconds, or one more than the highest term that a
+/// voter has seen. It is less than 2^63, so it fits an SQL `BIGINT`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Term(pub(crate) u64);
+
+impl Term {
+    /// Lower than the term of any election.
+    pub(crate) const ZERO: Self = Self(0);
+    pub(crate) const MAX: Self = Self(i64::MAX.cast_unsigned());
+
+    /// Returns the term as a number.
+    pub const fn get(self) -> u64 {
+        self.0
+    }
+}
+
+impl fmt::Display for Term {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+/// What a member announces about one of its candidacies. It tells the others whom to ask, and no
+/// guarantee depends on it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Participant {
+    /// The maximum number of participants, as this member was configured.
+    pub bound: u16,
+    /// The lease that this member was configured with.
+    pub lease: LeaseTime,
+    /// The longest lease that this member has seen, which it uses.
+    pub lease_in_use: LeaseTime,
+    /// The term, while this member leads.
+    pub term: Option<Term>,
+}
+
+impl Participant {
+    pub(crate) fn is_valid(&self) -> bool {
+        (1..=MAX_PARTICIPANTS).contains(&self.bound.into())
+            && self.lease.is_valid()
+            && self.lease_in_use.is_valid()
+            && self.term <= Some(Term::MAX)
+    }
+
+    /// Returns how many votes a holder needs. Participants beyond the largest bound count while
+    /// they are up.
+    pub fn majority(all: &[Self]) -> usize {
+        let largest_bound = all.iter().map(|one| usize::from(one.bound)).max().unwrap_or(0);
+        largest_bound.max(all.len()) / 2 + 1
+    }
+
+    /// Returns the condition of the guarantee that these participants break, if any.
+    pub fn conflict(all: &[Self]) -> Option<QuorumConflict> {
+        let smallest = all.iter().map(|one| usize::from(one.bound)).min()?;
+        let largest = all.iter().map(|one| usize::from(one.bound)).max()?;
+        if all.len() > largest {
+            return Some(QuorumConflict::Exceeded { running: all.len(), bound: largest });
+        }
+        if smallest < largest {
+            return Some(QuorumConflict::BoundsDiffer { smallest, largest });
+        }
+        let shortest = all.iter().map(|one| one.lease.length()).min()?;
+        let longest = all.iter().map(|one| one.lease_in_use.length()).max()?;
+        (shortest < longest).then_some(QuorumConflict::LeasesDiffer { shortest, longest })
+    }
+}
+
+/// A misconfiguration that could allow two leaders, or two owners of a key.
+///
+/// Participants use the largest values that they see, but cannot see across a network partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum QuorumConflict {
+    /// More participants are up than the bound allows. A crashed one counts until it is detected.
+    #[error(
+        "{running} participants are up, but the bound is {bound}: raise the bound, unless one of them has just crashed"
+    )]
+    Exceeded {
+        /// The number of participants.
+        running: usize,
+        /// The largest bound that a participant has.
+        bound: usize,
+    },
+    /// The participants were started with different bounds.
+    #[error("the participants have bounds from {smallest} to {largest}: use the same bound")]
+    BoundsDiffer {
+        /// The smallest bound.
+        smallest: usize,
+        /// The largest bound.
+        largest: usize,
+    },
+    /// A participant was started with a shorter lease than the one in use.
+    #[error(
+        "the participants have leases from {shortest:?} to {longest:?}, and use the longest: set the same lease on all. To shorten it, stop all participants and wait {longest:?}"
+    )]
+    LeasesDiffer {
+        /// The shortest configured lease.
+        shortest: Duration,
+        /// The lease in use.
+        longest: Duration,
+    },
+}
+
+/// The claim of a running instance to its share of the keys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub struct Claim {
+    /// Distinguishes the claim from earlier claims of the same instance.
+    pub id: ClaimId,
+    /// Determines which keys the instance wins in rendezvous hashing.
+    pub hash_seed: u64,
+}
+
+/// The random id of a [`Claim`]. It is not used again after the claim is released.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ClaimId(pub(crate) u64);

@@ -1,0 +1,113 @@
+//! Golden vectors of Lease bodies and of the candidacies in a record, in `golden_lease.txt`.
+
+use super::golden::{check, check_body_in, hex, sender};
+use crate::wire::envelope::{self, HEADER_LEN, MAX_BODY, MAX_DATAGRAM, MIN_DATAGRAM};
+use crate::wire::{
+    Body, CLAIMS_PER_PAGE, Holder, Kind, LeaseBody, LeaseMessage, Purpose, ReleaseTerm,
+    RosterDigest, RosterPage, RosterRequest, Vote, VoteRequest, Work, parse, record_from_bytes,
+    record_to_bytes,
+};
+use crate::{
+    Claim, ClaimId, Instant, LeaseTime, MAX_NAME_LEN, MAX_SERVICE_NAME_BYTES, Participant, Record,
+    Subject, Term,
+};
+
+const FIXTURE: &str = include_str!("golden_lease.txt");
+
+const TERM: Term = Term(1_800_000_000_000_000);
+const SENT: Instant = Instant::from_nanos(5_000_000_000);
+const HOLDER: Holder = Holder(0x4142_4344_4546_4748);
+const CLAIM: Claim = Claim { id: ClaimId(0x5152_5354_5556_5758), hash_seed: 0x6162_6364_6566_6768 };
+
+fn body(subject: Subject, message: LeaseMessage) -> Body<'static> {
+    Body::Lease(LeaseBody { subject, lease: LeaseTime::DEFAULT, message })
+}
+
+fn page(claims: Vec<Claim>, total: u16) -> LeaseMessage {
+    let digest = RosterDigest::of(&[CLAIM]);
+    LeaseMessage::RosterPage(RosterPage {
+        sent: SENT,
+        settled: Some(CLAIM.id),
+        digest,
+        total,
+        claims,
+    })
+}
+
+/// Returns one Lease body of each kind, with its name.
+pub(super) fn bodies() -> Vec<(&'static str, Body<'static>)> {
+    let job = |message| body(Subject::Job("job".to_owned()), message);
+    let keys = |message| body(Subject::Keys("carts".to_owned()), message);
+    let request = |purpose| {
+        job(LeaseMessage::VoteRequest(VoteRequest { holder: HOLDER, purpose, sent: SENT }))
+    };
+    let release =
+        |work| job(LeaseMessage::ReleaseTerm(ReleaseTerm { holder: HOLDER, term: TERM, work }));
+    let vote = Vote { purpose: Purpose::Poll, sent: SENT, is_granted: true, highest_term: TERM };
+    let roster = RosterRequest { claim: Some(CLAIM), known: RosterDigest(0), sent: SENT };
+    vec![
+        ("lease: poll", request(Purpose::Poll)),
+        ("lease: elect", request(Purpose::Elect(TERM))),
+        ("lease: renew", request(Purpose::Renew(TERM))),
+        ("lease: vote", job(LeaseMessage::Vote(vote))),
+        ("lease: release, stopped", release(Work::Stopped)),
+        ("lease: release, stopping", release(Work::Stopping)),
+        ("lease: roster request", keys(LeaseMessage::RosterRequest(roster))),
+        ("lease: roster page", keys(page(vec![CLAIM], 1))),
+        ("lease: release claim", keys(LeaseMessage::ReleaseClaim(CLAIM.id))),
+    ]
+}
+
+#[test]
+fn messages() {
+    for (name, body) in bodies() {
+        check_body_in(FIXTURE, name, &sender(), &body);
+    }
+}
+
+#[test]
+fn record_with_candidacies() {
+    let (lease, lease_in_use) = (LeaseTime::MIN, LeaseTime::DEFAULT);
+    let leader = Participant { bound: 3, lease, lease_in_use, term: Some(TERM) };
+    let mut record = Record::default();
+    record.candidacies.insert(Subject::Job("job".to_owned()), leader);
+    record
+        .candidacies
+        .insert(Subject::Keys("carts".to_owned()), Participant { term: None, ..leader });
+    let bytes = record_to_bytes(&record);
+    check(FIXTURE, "content: candidacies", &hex(&bytes));
+    assert_eq!(record_from_bytes(&bytes), Ok(record.clone()));
+
+    record.candidacies.insert(Subject::Job("job".to_owned()), Participant { bound: 0, ..leader });
+    assert!(record_from_bytes(&record_to_bytes(&record)).is_err());
+}
+
+#[test]
+fn values_beyond_their_limits_are_malformed() {
+    let subject = Subject::Job("job".to_owned());
+    let purpose = Purpose::Elect(Term(u64::MAX));
+    let high_term = LeaseMessage::VoteRequest(VoteRequest { holder: HOLDER, purpose, sent: SENT });
+    for (lease, message) in [
+        (LeaseTime(999), LeaseMessage::ReleaseClaim(CLAIM.id)),
+        (LeaseTime(60_001), LeaseMessage::ReleaseClaim(CLAIM.id)),
+        (LeaseTime::DEFAULT, high_term),
+        (LeaseTime::DEFAULT, page(vec![CLAIM], 0)),
+        (LeaseTime::DEFAULT, page(vec![CLAIM], 513)),
+    ] {
+        let body = Body::Lease(LeaseBody { subject: subject.clone(), lease, message });
+        let mut datagram = envelope::start();
+        body.append_to(&sender(), &mut datagram);
+        assert!(parse(Kind::Lease, &datagram[HEADER_LEN..]).is_err(), "{body:?}");
+    }
+}
+
+#[test]
+fn longest_page_fits_the_shortest_datagram() {
+    let mut sender = sender();
+    sender.name = format!("{}@h", "n".repeat(MAX_NAME_LEN - 2)).parse().expect("valid");
+    sender.endpoints.set("[2001:db8::7]:4747".parse().expect("valid"));
+    let subject = Subject::Keys("s".repeat(MAX_SERVICE_NAME_BYTES));
+    let mut sections = Vec::new();
+    body(subject, page(vec![CLAIM; CLAIMS_PER_PAGE], 512)).append_to(&sender, &mut sections);
+    assert!(sections.len() + MAX_DATAGRAM - MAX_BODY <= MIN_DATAGRAM);
+}

@@ -1,0 +1,139 @@
+//! Leaders and key owners under the faults that only the simulator has: frozen processes,
+//! duplicated datagrams, and a different latency for each datagram.
+
+use chisme_proto::{
+    CandidacyCommand, CandidacyId, ClaimId, Command, Goal, Grant, Instant, LeaseTime, OwnClaim,
+    Right, Service, Term,
+};
+use chisme_sim::{Simulation, few_seeds, millis};
+
+const ID: CandidacyId = CandidacyId(1);
+const NODES: [&str; 3] = ["n0", "n1", "n2"];
+
+/// Returns the term in which a node leads now, by its last output.
+fn term_of(cluster: &Simulation, label: &str) -> Option<Term> {
+    let (_, _, grant) = cluster.log(label).grants.last()?;
+    match grant {
+        Some(Grant { right: Right::Lead(term), until, .. }) if cluster.now() < *until => {
+            Some(*term)
+        }
+        _ => None,
+    }
+}
+
+/// Acts as the applications of these nodes for ten seconds.
+fn run_candidates(cluster: &mut Simulation, labels: &[&str]) {
+    for _ in 0..50 {
+        for label in labels {
+            let renew = term_of(cluster, label).map(CandidacyCommand::Renew);
+            let command = renew.unwrap_or(CandidacyCommand::Campaign);
+            cluster.command(label, Command::Candidacy(ID, command));
+        }
+        cluster.run_for(LeaseTime::DEFAULT.command_interval());
+    }
+}
+
+/// Returns each grant as its start, its term, and the time until which its work may run.
+fn all_grants(cluster: &Simulation) -> Vec<(Instant, Term, Instant)> {
+    let mut grants = Vec::new();
+    for label in NODES {
+        for (at, _, grant) in &cluster.log(label).grants {
+            if let Some(Grant { right: Right::Lead(term), until, stop_time, .. }) = grant {
+                grants.push((*at, *term, *until + *stop_time));
+            }
+        }
+    }
+    grants.sort();
+    grants
+}
+
+/// Freezes three leaders in turn, and checks that each term begins after the one before has ended.
+fn replace_frozen_leaders(cluster: &mut Simulation) {
+    for label in NODES {
+        let goal = Goal::Lead("job".to_owned());
+        let begin = CandidacyCommand::Begin { goal, bound: 3, lease: LeaseTime::DEFAULT };
+        cluster.command(label, Command::Candidacy(ID, begin));
+    }
+    for _ in 0..3 {
+        run_candidates(cluster, &NODES);
+        let mut others = NODES.to_vec();
+        let place = others.iter().position(|label| term_of(cluster, label).is_some());
+        let frozen = others.remove(place.unwrap_or_else(|| cluster.fail("a leader")));
+        cluster.freeze(frozen);
+        run_candidates(cluster, &others);
+        if others.iter().all(|label| term_of(cluster, label).is_none()) {
+            cluster.fail("a successor");
+        }
+        cluster.thaw(frozen);
+    }
+    for pair in all_grants(cluster).windows(2) {
+        let [(_, old, old_ends), (new_begins, new, _)] = *pair else { continue };
+        if new < old || (new > old && new_begins < old_ends) {
+            cluster.fail(&format!("that term {new} begins after term {old} has ended"));
+        }
+    }
+}
+
+#[test]
+fn frozen_leader_is_replaced_after_its_term() {
+    let builder = Simulation::builder().latency(millis(1), millis(300)).duplicate(0.2);
+    builder.check(few_seeds(3, 50), replace_frozen_leaders);
+}
+
+/// Two majorities of the same three candidacies share a voter.
+#[test]
+fn term_grows_although_clocks_differ() {
+    let builder = Simulation::builder().configure(|number, setup| {
+        setup.clock_offset = [0, 3_600, -3_600][number];
+    });
+    builder.check(few_seeds(3, 50), replace_frozen_leaders);
+}
+
+/// Returns the claims that a node compares and its own among them, while it may serve keys.
+fn settled_claims(cluster: &Simulation, label: &str) -> Option<(Vec<ClaimId>, ClaimId)> {
+    let grant = cluster.log(label).grants.last()?.2.as_ref()?;
+    let Right::AssignKeys { claims, own: OwnClaim::Settled(own) } = &grant.right else {
+        return None;
+    };
+    (cluster.now() < grant.until).then(|| (claims.iter().map(|claim| claim.id).collect(), *own))
+}
+
+/// Two instances that compare each other's claims cannot both win a key.
+#[test]
+fn owners_know_each_other_although_they_freeze() {
+    let builder = Simulation::builder().service(Service::new("carts", 80));
+    builder.latency(millis(1), millis(300)).duplicate(0.2).check(few_seeds(3, 50), |cluster| {
+        for (hash_seed, label) in (0..).zip(NODES) {
+            let goal =
+                Goal::OwnKeys { service: "carts".into(), instance: "carts".into(), hash_seed };
+            let begin = CandidacyCommand::Begin { goal, bound: 3, lease: LeaseTime::DEFAULT };
+            cluster.command(label, Command::Candidacy(ID, begin));
+        }
+        for frozen in [None, Some("n0"), Some("n1"), None] {
+            if let Some(label) = frozen {
+                cluster.freeze(label);
+            }
+            let running: Vec<&str> =
+                NODES.into_iter().filter(|label| Some(*label) != frozen).collect();
+            let mut owners = Vec::new();
+            for _ in 0..100 {
+                for label in &running {
+                    cluster.command(label, Command::Candidacy(ID, CandidacyCommand::Campaign));
+                }
+                cluster.run_for(millis(100));
+                owners = NODES.iter().filter_map(|label| settled_claims(cluster, label)).collect();
+                for (claims, _) in &owners {
+                    if !owners.iter().all(|(_, own)| claims.contains(own)) {
+                        cluster.fail("that each owner knows the claims of all owners");
+                    }
+                }
+            }
+            if owners.len() != running.len() {
+                cluster.fail("that exactly the running instances own keys");
+            }
+            if let Some(label) = frozen {
+                cluster.thaw(label);
+            }
+        }
+    });
+}

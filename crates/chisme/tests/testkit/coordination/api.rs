@@ -1,0 +1,217 @@
+//! The contracts of `Candidacy`, `Leader` and `Owners`: cancellation, sharing and errors.
+
+use std::sync::Arc;
+
+use chisme::testing::Network;
+use chisme::{
+    Candidacy, CandidacyError, Cluster, CoordinationError, Leader, MAX_CANDIDACIES, Quorum,
+    Service, Stopped, Subject,
+};
+use chisme_sim::{millis, secs};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::lab::{End, Lab, Spec};
+use crate::node;
+
+async fn single_node() -> Cluster {
+    node("a", Network::new(1).host("a")).start().await.expect("it starts")
+}
+
+/// Returns a leader on `a`, whose guard is its node's only handle, and a witness on `b`. A
+/// successor waits on `c`.
+async fn leader_with_successor() -> (Lab, Leader, Candidacy) {
+    let mut lab = Lab::new(1);
+    let cluster = node("a", lab.network.host("a")).start().await.expect("it starts");
+    let voter = node("b", lab.network.host("b")).start().await.expect("it starts");
+    let witness = voter.candidacy("job", 3).await.expect("it is valid");
+    let leader = cluster.lead("job", 3).await.expect("two are a majority");
+    lab.start("c", &Spec::candidate(3)).await;
+    sleep(secs(5)).await;
+    (lab, leader, witness)
+}
+
+#[tokio::test(start_paused = true)]
+async fn candidacy_is_elected_as_a_branch_of_a_select_loop() {
+    // The time between two requests, and the time in which the loop handles one.
+    for (idle, busy) in [(millis(5), millis(0)), (millis(1), secs(1))] {
+        let candidacy = single_node().await.candidacy("job", 1).await.expect("it is valid");
+        let start = Instant::now();
+        let leader = loop {
+            assert!(start.elapsed() < secs(5), "it is not elected");
+            tokio::select! {
+                biased;
+                leader = candidacy.elected() => break leader.expect("the node runs"),
+                () = sleep(idle) => sleep(busy).await,
+            }
+        };
+        sleep(secs(10)).await;
+        assert!(leader.is_held());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn candidacy_that_nobody_waits_on_is_a_witness() {
+    let mut lab = Lab::of(1, 2, &Spec::candidate(3)).await;
+    let cluster = node("c", lab.network.host("c")).start().await.expect("it starts");
+    let witness = cluster.candidacy("job", 3).await.expect("it is valid");
+    assert!(timeout(secs(1), witness.elected()).await.is_err());
+    lab.wait_for_leader().await;
+    lab.end(lab.leader().expect("one leads"), End::Crash).await;
+    assert!(lab.wait_for_leader().await <= secs(3));
+}
+
+#[tokio::test(start_paused = true)]
+async fn term_that_nobody_claims_is_given_back() {
+    let quorum = Quorum::new(3).lease(secs(60));
+    let network = Network::new(1);
+    let mut candidacies = Vec::new();
+    for host in ["a", "b"] {
+        let cluster = node(host, network.host(host)).start().await.expect("it starts");
+        candidacies.push(cluster.candidacy("job", quorum).await.expect("it is valid"));
+    }
+    sleep(secs(61)).await;
+    assert!(timeout(millis(1), candidacies[0].elected()).await.is_err());
+    sleep(secs(1)).await;
+    let leader = timeout(secs(2), candidacies[1].elected()).await.expect("the job is free");
+    assert!(leader.expect("the node runs").is_held());
+}
+
+#[tokio::test(start_paused = true)]
+async fn next_term_of_a_candidacy_needs_no_new_wait() {
+    let candidacy = single_node().await.candidacy("job", 1).await.expect("it is valid");
+    let first = candidacy.elected().await.expect("the node runs");
+    assert!(timeout(secs(10), candidacy.elected()).await.is_err(), "a term has one guard");
+    let first_term = first.term();
+    drop(first);
+    let second = timeout(millis(500), candidacy.elected()).await.expect("it votes already");
+    assert!(second.expect("the node runs").term() > first_term);
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_candidacy_waits_for_a_lease_on_an_old_node() {
+    let cluster = single_node().await;
+    sleep(secs(60)).await;
+    for _ in 0..2 {
+        let start = Instant::now();
+        let _leader = cluster.lead("job", 1).await.expect("it is alone");
+        assert!(start.elapsed() >= millis(2_500));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn kept_guard_of_a_lost_term_blocks_nobody() {
+    let (lab, leader, _witness) = leader_with_successor().await;
+    lab.network.partition(&["a"], &["b", "c"]);
+    timeout(secs(2), leader.lost()).await.expect("the term ends");
+    lab.network.heal();
+    assert!(lab.wait_for_leader().await <= secs(1));
+    assert!(!leader.is_held());
+}
+
+#[tokio::test(start_paused = true)]
+async fn work_can_check_the_term_that_cancels_it() {
+    let cluster = single_node().await;
+    let leader = cluster.lead("job", 1).await.expect("it is alone");
+    let work = async {
+        assert!(leader.is_held());
+        cluster.leave().await;
+        std::future::pending().await
+    };
+    tokio::select! {
+        biased;
+        () = leader.lost() => assert!(!leader.is_held()),
+        () = work => {}
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_clone_of_owners_sees_a_change() {
+    let cluster = single_node().await;
+    let owners = Arc::new(cluster.own_keys(Service::new("carts", 1), 1).await.expect("valid"));
+    let clone = (*owners).clone();
+    sleep(secs(5)).await;
+    assert!(owners.owns("ada"));
+    for one in [&*owners, &clone] {
+        one.changed().await.expect("the first call returns at once");
+        assert!(timeout(secs(10), one.changed()).await.is_err(), "renewals are no change");
+    }
+    owners.drain().await.expect("it is registered");
+    for one in [&*owners, &clone] {
+        timeout(millis(1), one.changed()).await.expect("it has changed").expect("the node runs");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn dropped_candidacies_end_before_the_next_call() {
+    let cluster = single_node().await;
+    let mut leaders = Vec::new();
+    for number in 0..MAX_CANDIDACIES {
+        leaders.push(cluster.lead(&number.to_string(), 1).await.expect("it is alone"));
+    }
+    // These are more messages than the node's request queue holds.
+    drop(leaders);
+    let last = (MAX_CANDIDACIES - 1).to_string();
+    assert!(cluster.lead(&last, 1).await.expect("the job is free").is_held());
+}
+
+#[tokio::test(start_paused = true)]
+async fn guard_that_is_the_last_handle_hands_over() {
+    let (lab, leader, _witness) = leader_with_successor().await;
+    drop(leader);
+    assert!(lab.wait_for_leader().await <= millis(200));
+}
+
+#[tokio::test(start_paused = true)]
+async fn waits_end_when_the_node_stops() {
+    let cluster = single_node().await;
+    let candidacy = cluster.candidacy("job", 3).await.expect("it is valid");
+    let (elected, ()) = tokio::join!(biased; candidacy.elected(), cluster.stop());
+    assert_eq!(elected.err(), Some(Stopped));
+    assert_eq!(cluster.lead("other", 1).await.err(), Some(Stopped.into()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn election_is_no_service_and_no_service_is_an_election() {
+    let cluster = single_node().await;
+    let _leader = cluster.lead("job", 1).await.expect("it is alone");
+    assert!(cluster.snapshot().services().is_empty());
+    let fake = Service::new("leader/fake", 0).metadata("max_participants", "9");
+    let _registration = cluster.register(fake).await.expect("it is an ordinary name");
+    let jobs: Vec<String> = cluster.jobs().into_iter().map(|job| job.name).collect();
+    assert_eq!(jobs, ["job"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn full_record_leaves_room_for_all_candidacies() {
+    let network = Network::new(1);
+    let cluster = node("a", network.host("a")).start().await.expect("it starts");
+    let peer = node("b", network.host("b")).start().await.expect("it starts");
+    for key in ["1", "2", "3", "4"] {
+        let service = Service::new(key, 1).metadata("filler", &"x".repeat(4_070));
+        cluster.register(service).await.expect("it just fits").keep();
+    }
+    let mut candidacies = Vec::new();
+    for number in 0..MAX_CANDIDACIES {
+        candidacies.push(cluster.candidacy(&format!("{number:0128}"), 256).await.expect("valid"));
+    }
+    assert_eq!(cluster.lead("one-more", 1).await.err(), Some(CandidacyError::TooMany.into()));
+    sleep(secs(5)).await;
+    assert_eq!(peer.jobs().len(), MAX_CANDIDACIES);
+}
+
+#[tokio::test(start_paused = true)]
+async fn invalid_arguments_are_refused() {
+    let cluster = single_node().await;
+    assert_eq!(cluster.lead("job", 0).await.err(), Some(CandidacyError::Bound(0).into()));
+    let name = CandidacyError::Name("a b".to_owned());
+    assert_eq!(cluster.lead("a b", 1).await.err(), Some(name.into()));
+    for lease in [millis(999), millis(60_001)] {
+        let refused = cluster.lead("job", Quorum::new(1).lease(lease)).await;
+        assert_eq!(refused.err(), Some(CoordinationError::Lease(lease)));
+    }
+    let leader = cluster.lead("job", 1).await.expect("it is alone");
+    let twice = CandidacyError::AlreadyCandidate(Subject::Job("job".to_owned()));
+    assert_eq!(cluster.lead("job", 1).await.err(), Some(twice.into()));
+    sleep(secs(5)).await;
+    assert!(leader.is_held(), "the refused call has not withdrawn the first");
+}

@@ -1,0 +1,241 @@
+//! When a job has a leader, and when it keeps the same one.
+
+use std::time::Duration;
+
+use chisme::{Cluster, Quorum, QuorumConflict};
+use chisme_sim::{millis, secs};
+use tokio::time::{Instant, sleep};
+
+use super::lab::{End, JobApi, Lab, Spec, expect_at_most, for_seeds};
+use crate::node;
+
+#[test]
+fn first_leader_begins_in_time() {
+    let times = for_seeds(3, async |seed| {
+        Lab::of(seed, 3, &Spec::candidate(3)).await.wait_for_leader().await
+    });
+    expect_at_most("first election", &times, millis(3_500));
+}
+
+#[test]
+fn successor_begins_in_time() {
+    let limits = [
+        (End::Graceful, millis(200)),
+        (End::Leave, secs(1)),
+        (End::Kill, secs(3)),
+        (End::Crash, secs(3)),
+    ];
+    for (how, limit) in limits {
+        let gaps = for_seeds(3, async |seed| {
+            let mut lab = Lab::with_leader(seed, 3, 3).await;
+            sleep(millis(2_000 + seed % 100 * 10)).await;
+            let old = lab.leader().expect("one leads");
+            let start = Instant::now();
+            lab.end(old, how).await;
+            lab.wait_until("another leads", || lab.leader().is_some_and(|new| new != old)).await;
+            start.elapsed()
+        });
+        expect_at_most(&format!("successor after {how:?}"), &gaps, limit);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn failover_takes_one_lease_and_handover_does_not() {
+    for lease in [secs(1), secs(60)] {
+        let mut lab = Lab::with_leader(1, 5, Quorum::new(5).lease(lease)).await;
+        sleep(lease).await;
+        lab.end(lab.leader().expect("one leads"), End::Graceful).await;
+        assert!(lab.wait_for_leader().await <= millis(200));
+        lab.end(lab.leader().expect("one leads"), End::Crash).await;
+        let gap = lab.wait_for_leader().await;
+        assert!(lease * 4 / 5 <= gap && gap <= lease + millis(500), "{gap:?} with {lease:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn leader_survives_an_outage_of_40_percent_of_the_lease() {
+    for lease in [secs(1), millis(2_500), secs(10), secs(15), secs(60)] {
+        let lab = Lab::with_leader(1, 3, Quorum::new(3).lease(lease)).await;
+        let leader = lab.leader().expect("one leads");
+        // The outages begin at different points between two renewals.
+        for step in 0..8 {
+            sleep(lease * 2 + lease * step / 50).await;
+            lab.network.partition(&[leader], &lab.others(leader));
+            sleep(lease * 2 / 5).await;
+            lab.network.heal();
+        }
+        sleep(lease).await;
+        assert_eq!((lab.leader(), lab.observed().terms.len()), (Some(leader), 1), "{lease:?}");
+    }
+}
+
+/// `COORDINATION_MINUTES=100` sets the length of the run.
+#[tokio::test(start_paused = true)]
+async fn packet_loss_does_not_depose_the_leader() {
+    let minutes = std::env::var("COORDINATION_MINUTES").map_or(Ok(5), |text| text.parse());
+    let minutes = minutes.expect("a number");
+    let lab = Lab::with_leader(1, 3, 3).await;
+    lab.network.loss(0.3);
+    sleep(secs(60 * minutes)).await;
+    let changes = lab.observed().terms.len() - 1;
+    println!("changes of leader in {minutes} minutes at 30 % packet loss: {changes}");
+    assert!(changes == 0 && lab.leader().is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn former_leader_does_not_take_the_job_back() {
+    let mut lab = Lab::with_leader(1, 3, 3).await;
+    let old = lab.leader().expect("one leads");
+    lab.network.partition(&[old], &lab.others(old));
+    sleep(secs(15)).await;
+    let new = lab.leader().expect("one leads");
+    assert_ne!(new, old);
+
+    lab.network.heal();
+    sleep(secs(30)).await;
+    lab.end(old, End::Kill).await;
+    lab.start(old, &Spec::candidate(3)).await;
+    sleep(secs(30)).await;
+    assert_eq!(lab.observed().terms.len(), 2);
+    let job = lab.job_on(old);
+    assert_eq!(job.leader.as_ref().map(|name| name.host()), Some(new));
+    assert_eq!((job.candidates.len(), job.candidates[0].host()), (3, new));
+    assert_eq!(job.term.as_ref(), lab.observed().terms.last());
+}
+
+#[tokio::test(start_paused = true)]
+async fn dead_candidate_is_replaced_without_being_forgotten() {
+    let mut lab = Lab::with_leader(1, 3, 3).await;
+    let leader = lab.leader().expect("one leads");
+    lab.end(lab.others(leader)[0], End::Crash).await;
+    lab.start("d", &Spec::candidate(3)).await;
+    sleep(secs(20)).await;
+    assert_eq!((lab.leader(), lab.observed().terms.len()), (Some(leader), 1));
+    lab.end(lab.leader().expect("one leads"), End::Kill).await;
+    assert!(lab.wait_for_leader().await <= secs(3));
+}
+
+/// The old leader answers the successor's poll, and is gone when the request for its vote arrives.
+#[tokio::test(start_paused = true)]
+async fn voter_that_disappears_during_a_campaign_delays_no_election() {
+    for lifetime in (0..120).step_by(15) {
+        let spec = Spec { job: Some(JobApi::Candidacy), ..Spec::candidate(3) };
+        let mut lab = Lab::of(1, 3, &spec).await;
+        lab.wait_for_leader().await;
+        let old = lab.leader().expect("one leads");
+        let others = lab.others(old);
+        lab.network.delay(&others[..1], &others[1..], millis(20));
+        lab.network.delay(&[old], &others, millis(10));
+        sleep(secs(1)).await;
+        lab.resign(old);
+        sleep(millis(lifetime + 1)).await;
+        lab.end(old, End::Crash).await;
+        assert!(lab.wait_for_leader().await <= millis(500), "after {lifetime} ms");
+    }
+}
+
+/// The timers of a suspended host stand still too, while the clock of its lease goes on.
+#[tokio::test(start_paused = true)]
+async fn term_ends_by_the_host_clock_and_not_by_timers() {
+    let lab = Lab::new(1);
+    let cluster =
+        node("a", lab.network.host_with_clock_rate("a", 2.0)).start().await.expect("it starts");
+    let voter = node("b", lab.network.host("b")).start().await.expect("it starts");
+    let _witness = voter.candidacy("job", 3).await.expect("it is valid");
+    let leader = cluster.lead("job", 3).await.expect("two are a majority");
+    lab.network.partition(&["a"], &["b"]);
+    sleep(secs(1)).await;
+    assert!(!leader.is_held());
+}
+
+#[tokio::test(start_paused = true)]
+async fn badly_connected_candidate_delays_no_election() {
+    let mut lab = Lab::new(1);
+    lab.network.partition(&["e"], &["b", "c"]);
+    lab.network.partition_oneway(&["d"], &["e"]);
+    lab.start("e", &Spec::candidate(5)).await;
+    sleep(secs(5)).await;
+    for host in ["a", "b", "c", "d"] {
+        lab.start(host, &Spec::candidate(5)).await;
+    }
+    assert!(lab.wait_for_leader().await <= millis(3_500));
+}
+
+#[tokio::test(start_paused = true)]
+async fn leader_stays_when_the_majority_grows() {
+    let mut lab = Lab::with_leader(1, 5, 5).await;
+    let follower = lab.others(lab.leader().expect("one leads"))[0];
+    lab.end(follower, End::Graceful).await;
+    lab.start(follower, &Spec::candidate(7)).await;
+    sleep(secs(20)).await;
+    let job = lab.job_on("a");
+    assert_eq!(job.majority, 4);
+    assert_eq!(job.conflict, Some(QuorumConflict::BoundsDiffer { smallest: 5, largest: 7 }));
+    assert!(lab.observed().terms.len() == 1 && lab.leader().is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn too_many_candidates_are_reported_and_count_while_they_are_up() {
+    let lab = Lab::with_leader(1, 4, 3).await;
+    let job = lab.job_on("a");
+    assert_eq!(job.majority, 3);
+    assert_eq!(job.conflict, Some(QuorumConflict::Exceeded { running: 4, bound: 3 }));
+}
+
+#[tokio::test(start_paused = true)]
+async fn longest_lease_is_used_until_all_candidates_have_stopped() {
+    let mut lab = Lab::with_leader(1, 2, 3).await;
+    sleep(secs(20)).await;
+    lab.start("c", &Spec::candidate(Quorum::new(3).lease(secs(10)))).await;
+    sleep(secs(20)).await;
+    assert_eq!(lab.observed().terms.len(), 1, "a longer lease does not depose the leader");
+    let conflict = QuorumConflict::LeasesDiffer { shortest: millis(2_500), longest: secs(10) };
+    for host in ["a", "b", "c"] {
+        assert_eq!((lab.job_on(host).lease, lab.job_on(host).conflict), (secs(10), Some(conflict)));
+    }
+
+    lab.end("c", End::Graceful).await;
+    lab.start("c", &Spec::candidate(3)).await;
+    sleep(secs(20)).await;
+    lab.end(lab.leader().expect("one leads"), End::Kill).await;
+    assert!(lab.wait_for_leader().await >= secs(8));
+
+    for host in lab.others("") {
+        lab.end(host, End::Graceful).await;
+    }
+    sleep(secs(10)).await;
+    for host in ["a", "b", "c"] {
+        lab.start(host, &Spec::candidate(3)).await;
+    }
+    assert!(lab.wait_for_leader().await <= millis(3_500));
+    assert_eq!(lab.job_on("a").conflict, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn other_members_neither_vote_nor_get_more_datagrams() {
+    let mut lab = Lab::new(1);
+    let bystander = node("e", lab.network.host("e")).start().await.expect("it starts");
+    lab.start("a", &Spec::candidate(3)).await;
+    sleep(secs(30)).await;
+    assert_eq!(bystander.members().len(), 2);
+    assert_eq!(lab.leader(), None, "one of three candidates is no majority");
+
+    lab.start("b", &Spec::candidate(3)).await;
+    sleep(secs(30)).await;
+    let with_election = datagrams_in(secs(60), &bystander).await;
+    assert!(lab.leader().is_some());
+    let processes = std::mem::take(&mut lab.processes);
+    let _nodes: Vec<Cluster> = processes.into_values().map(|one| one.cluster).collect();
+    sleep(secs(30)).await;
+    let without = datagrams_in(secs(60), &bystander).await;
+    println!(
+        "datagrams of a bystander in a minute: {with_election}, and {without} without an election"
+    );
+    assert!(with_election <= without + without / 10);
+}
+
+async fn datagrams_in(time: Duration, cluster: &Cluster) -> u64 {
+    let before = cluster.status().await.expect("it runs").node.counters.datagrams_received;
+    sleep(time).await;
+    cluster.status().await.expect("it runs").node.counters.datagrams_received - before
+}

@@ -1,0 +1,153 @@
+//! When a key has an owner, and which instance that is.
+
+use chisme::testing::Network;
+use chisme::{Quorum, Service, ServiceStatus, select};
+use chisme_sim::{millis, secs};
+use tokio::time::{Instant, sleep};
+
+use super::lab::{End, KEYS, Lab, Spec, expect_at_most, for_seeds};
+use crate::node;
+
+async fn settled(seed: u64, count: usize, quorum: impl Into<Quorum>) -> Lab {
+    let lab = Lab::of(seed, count, &Spec::instance(quorum)).await;
+    lab.wait_for_owners().await;
+    sleep(millis(2_000 + seed % 100 * 10)).await;
+    lab
+}
+
+#[tokio::test(start_paused = true)]
+async fn all_instances_name_the_owner_that_clients_select() {
+    let mut lab = settled(1, 2, 3).await;
+    let service = Some(Service::new("carts", 80).id("carts-c"));
+    lab.start("c", &Spec { service, ..Spec::instance(3) }).await;
+    sleep(secs(5)).await;
+    let instances = lab.processes["a"].cluster.instances("carts");
+    for key in 0..KEYS {
+        let selected = &select::owner(&instances, [key]).expect("three run").member.name;
+        assert_eq!(lab.owners_of(key), [selected.host()]);
+        for host in ["a", "b", "c"] {
+            let owner = lab.owners_on(host).owner([key]).expect("it has a majority");
+            assert_eq!(owner.member.name, *selected);
+        }
+    }
+}
+
+#[test]
+fn keys_move_in_time() {
+    let limits = [
+        (End::Graceful, millis(50)),
+        (End::Leave, millis(50)),
+        (End::Kill, secs(3)),
+        (End::Crash, secs(3)),
+    ];
+    for (how, limit) in limits {
+        let gaps = for_seeds(1, async |seed| {
+            let mut lab = settled(seed, 3, 3).await;
+            let start = Instant::now();
+            lab.end(lab.owners_of(0)[0], how).await;
+            lab.wait_for_owners().await;
+            start.elapsed()
+        });
+        expect_at_most(&format!("keys without an owner after {how:?}"), &gaps, limit);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn drain_hands_keys_over_at_once_even_with_a_long_lease() {
+    let lab = settled(1, 3, Quorum::new(3).lease(secs(60))).await;
+    let drained = lab.owners_on(lab.owners_of(0)[0]);
+    drained.drain().await.expect("it is registered");
+    assert!(!drained.owns([0]));
+    assert!(!drained.owner([0]).expect("it still knows the owners").member.is_local);
+    assert!(lab.wait_for_owners().await <= millis(50));
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_instance_interrupts_only_its_own_keys() {
+    let mut lab = settled(1, 2, 3).await;
+    let before: Vec<_> = (0..KEYS).map(|key| lab.owners_of(key)).collect();
+    lab.start("c", &Spec::instance(3)).await;
+    let mut interrupted = Vec::new();
+    for _ in 0..350 {
+        sleep(millis(10)).await;
+        interrupted
+            .extend((0..KEYS).filter(|key| lab.owners_of(*key) != before[usize::from(*key)]));
+    }
+    assert!(!interrupted.is_empty());
+    assert!(interrupted.iter().all(|key| lab.owners_of(*key) == ["c"]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn instance_that_becomes_running_waits_for_its_keys() {
+    for is_cut_off in [false, true] {
+        let mut lab = settled(1, 2, 3).await;
+        let service = Some(Service::new("carts", 80).status(ServiceStatus::Starting));
+        lab.start("c", &Spec { service, ..Spec::instance(3) }).await;
+        sleep(secs(10)).await;
+        let owns_keys = || (0..KEYS).any(|key| lab.owners_of(key) == ["c"]);
+        assert!(!owns_keys());
+        if is_cut_off {
+            lab.network.partition(&["c"], &["a", "b"]);
+        }
+        let cluster = &lab.processes["c"].cluster;
+        cluster.set_status("carts", ServiceStatus::Running).await.expect("it is registered");
+        sleep(secs(4)).await;
+        assert_eq!(owns_keys(), !is_cut_off);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn replacing_a_dead_instance_interrupts_no_other_keys() {
+    let mut lab = settled(1, 3, 3).await;
+    let before: Vec<_> = (0..KEYS).map(|key| lab.owners_of(key)).collect();
+    lab.end("c", End::Crash).await;
+    lab.start("d", &Spec::instance(3)).await;
+    let mut interrupted = Vec::new();
+    for _ in 0..100 {
+        sleep(millis(100)).await;
+        interrupted.extend((0..KEYS).filter(|key| lab.owners_of(*key).is_empty()));
+    }
+    for key in interrupted {
+        assert!(before[usize::from(key)] == ["c"] || lab.owners_of(key) == ["d"], "key {key}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn instance_that_cannot_receive_gives_its_keys_up() {
+    let lab = settled(1, 3, 3).await;
+    let deaf = lab.owners_of(0)[0];
+    lab.network.partition_oneway(&lab.others(deaf), &[deaf]);
+    sleep(secs(2)).await;
+    assert!(!lab.owners_on(deaf).has_majority());
+    assert!(lab.wait_for_owners().await <= secs(3));
+}
+
+#[tokio::test(start_paused = true)]
+async fn packet_loss_leaves_each_key_with_its_owner() {
+    let lab = settled(1, 3, 3).await;
+    let owner = lab.owners_of(0);
+    lab.network.loss(0.3);
+    for _ in 0..600 {
+        sleep(millis(100)).await;
+        assert_eq!(lab.owners_of(0), owner);
+    }
+}
+
+/// A roster of 14 claims needs two datagrams.
+#[tokio::test(start_paused = true)]
+async fn many_instances_divide_the_keys_under_packet_loss() {
+    let network = Network::new(1);
+    network.loss(0.1);
+    let mut all = Vec::new();
+    for host in 'a'..='n' {
+        let host = host.to_string();
+        let cluster = node(&host, network.host(&host)).start().await.expect("it starts");
+        all.push(cluster.own_keys(Service::new("carts", 80), 15).await.expect("it is valid"));
+    }
+    let owner_count = |key: u8| all.iter().filter(|owners| owners.owns([key])).count();
+    for _ in 0..100 {
+        sleep(millis(100)).await;
+        assert!((0..64).all(|key| owner_count(key) <= 1));
+    }
+    assert!((0..64).all(|key| owner_count(key) == 1));
+}

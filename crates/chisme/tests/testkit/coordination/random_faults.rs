@@ -1,0 +1,175 @@
+//! Random faults that overlap, against the promises of the guide: one leader, one owner, and a
+//! growing term.
+
+use std::time::Duration;
+
+use chisme::{Quorum, ServiceStatus};
+use chisme_sim::{millis, secs};
+use rand::rngs::ChaCha8Rng;
+use rand::seq::{IndexedRandom, SliceRandom};
+use rand::{RngExt, SeedableRng};
+use tokio::time::sleep;
+
+use super::lab::{End, JobApi, Lab, Spec, for_seeds};
+use crate::HOSTS;
+
+const FAULTS_PER_RUN: usize = 60;
+
+struct Run {
+    lab: Lab,
+    rng: ChaCha8Rng,
+    /// One for each process that may run at once.
+    hosts: Vec<&'static str>,
+    lease: Duration,
+    names: u32,
+}
+
+impl Run {
+    fn new(seed: u64) -> Self {
+        let mut rng = ChaCha8Rng::seed_from_u64(seed);
+        let hosts = HOSTS[..*[3, 3, 4, 5].choose(&mut rng).expect("not empty")].to_vec();
+        let lease = *[secs(1), millis(2_500), secs(4)].choose(&mut rng).expect("not empty");
+        Self { lab: Lab::new(seed), rng, hosts, lease, names: 0 }
+    }
+
+    fn pick<T: Copy>(&mut self, options: &[T]) -> T {
+        *options.choose(&mut self.rng).expect("not empty")
+    }
+
+    /// Returns the hosts in random order. Half of the time, the leader comes first.
+    fn shuffled_hosts(&mut self) -> Vec<&'static str> {
+        let mut hosts = self.hosts.clone();
+        hosts.shuffle(&mut self.rng);
+        if self.rng.random() {
+            hosts.sort_by_key(|host| self.lab.leader() != Some(host));
+        }
+        hosts
+    }
+
+    async fn start_missing(&mut self) {
+        for host in self.hosts.clone() {
+            if self.lab.processes.contains_key(host) {
+                continue;
+            }
+            self.names += u32::from(self.rng.random::<bool>());
+            let spec = Spec {
+                name: format!("web{}", self.names),
+                clock_rate: self.pick(&[0.99, 1.01]),
+                job: Some(self.pick(&[JobApi::Lead, JobApi::Candidacy])),
+                ..Spec::instance(Quorum::new(self.hosts.len()).lease(self.lease))
+            };
+            self.lab.start(host, &spec).await;
+        }
+    }
+
+    async fn end(&mut self, hosts: &[&'static str]) {
+        let how = self.pick(&[End::Graceful, End::Leave, End::Kill, End::Crash]);
+        for host in hosts {
+            if self.lab.processes.contains_key(host) {
+                self.lab.end(host, how).await;
+            }
+        }
+        if self.rng.random_bool(0.7) {
+            self.start_missing().await;
+        }
+    }
+
+    async fn set_status(&self, host: &str, status: ServiceStatus) {
+        if let Some(process) = self.lab.processes.get(host) {
+            process.cluster.set_status("carts", status).await.expect("it is registered");
+        }
+    }
+
+    /// Adds one fault to those that are still there, or repairs some.
+    async fn disturb(&mut self) {
+        let hosts = self.shuffled_hosts();
+        let (hit, rest) = hosts.split_at(self.rng.random_range(1..=hosts.len() / 2));
+        let network = self.lab.network.clone();
+        match self.rng.random_range(0..20) {
+            0 => network.partition(hit, rest),
+            1 => network.partition_oneway(hit, rest),
+            2 => network.partition_oneway(rest, hit),
+            // One host reaches both sides.
+            3 | 4 => {
+                network.heal();
+                network.partition(hit, &rest[1..]);
+            }
+            5 => network.delay(hit, rest, millis(self.rng.random_range(1..3_000))),
+            6 | 7 => {
+                network.delay(&rest[..1], hit, self.lease * self.rng.random_range(0..30) / 100)
+            }
+            8 => network.loss(self.pick(&[0.1, 0.3])),
+            9..=11 => self.end(hit).await,
+            12 => self.end(&hosts).await,
+            13 => self.start_missing().await,
+            14 => self.set_status(hit[0], ServiceStatus::Draining).await,
+            15 => {
+                for host in hosts {
+                    self.set_status(host, ServiceStatus::Running).await;
+                }
+            }
+            16 if self.lab.processes.contains_key(hit[0]) => self.lab.resign(hit[0]),
+            _ => network.heal(),
+        }
+    }
+}
+
+#[test]
+fn no_fault_gives_two_leaders_or_two_owners() {
+    let terms = for_seeds(6, async |seed| {
+        let mut run = Run::new(seed);
+        run.start_missing().await;
+        for _ in 0..FAULTS_PER_RUN {
+            let longest = run.pick(&[run.lease / 10, run.lease, 3 * run.lease]);
+            sleep(longest * run.rng.random_range(0..1_000) / 1_000).await;
+            run.disturb().await;
+        }
+
+        run.lab.network.heal();
+        run.start_missing().await;
+        for host in &run.hosts {
+            run.set_status(host, ServiceStatus::Running).await;
+        }
+        run.lab.wait_for_leader().await;
+        run.lab.wait_for_owners().await;
+        run.lab.observed().terms.len()
+    });
+    let total: usize = terms.iter().map(|(count, _)| count).sum();
+    println!("no two leaders or owners in {} seeds with {total} terms", terms.len());
+    // A run without changes of leader would prove nothing.
+    assert!(terms.len() == 1 || total >= 3 * terms.len(), "only {total} terms");
+}
+
+/// A partition of all three candidates heals, except for one link.
+#[test]
+fn partition_that_heals_into_a_bridge_gives_one_leader() {
+    for_seeds(2, async |seed| {
+        let lab = Lab::with_leader(seed, 3, 3).await;
+        lab.network.partition(&["a"], &["b", "c"]);
+        lab.network.partition(&["b"], &["c"]);
+        sleep(secs(12)).await;
+        lab.network.heal();
+        lab.network.partition(&["b"], &["c"]);
+        lab.network.loss(0.25);
+        sleep(secs(20)).await;
+        lab.wait_for_leader().await;
+    });
+}
+
+/// Two candidates have no link, and reach the third in 400 ms, but not all the time.
+#[test]
+fn slow_bridge_gives_one_leader_and_one_owner() {
+    for_seeds(1, async |seed| {
+        let lab = Lab::of(seed, 3, &Spec { job: Some(JobApi::Lead), ..Spec::instance(3) }).await;
+        sleep(secs(5)).await;
+        for _ in 0..3 {
+            lab.network.partition(&["c"], &["a", "b"]);
+            sleep(secs(4)).await;
+            lab.network.heal();
+            lab.network.partition(&["a"], &["b"]);
+            lab.network.delay(&["c"], &["a", "b"], millis(400));
+            sleep(secs(14)).await;
+            lab.wait_for_leader().await;
+        }
+    });
+}

@@ -1,0 +1,219 @@
+/* A model of the election in crates/chisme-proto/src/leases, for the model checker spin. `run` checks it.
+
+   A slot holds one candidacy at a time, so at most SLOTS run at once. A restart brings a candidacy with a new name and
+   no memory, whose vote counts as one more. There is no member list: anybody may ask anybody. Two slots campaign.
+   A message is a step that may happen at any later time, or not at all. Time passes in ticks.
+
+   By default, the model checks that two leaders never work at once. With -DTERMS, it also checks that the term grows.
+   Each MUTANT_ macro removes one rule, and must make the check fail. */
+
+#ifndef BOUND
+#define BOUND 3
+#endif
+#ifndef LEASE
+#define LEASE 3
+#endif
+/* The ticks that a voter's clock may gain in one lease. */
+#ifndef DRIFT
+#define DRIFT 1
+#endif
+/* The ticks by which the times of day may differ. */
+#ifndef SKEW
+#define SKEW 0
+#endif
+
+#ifdef MUTANT_BOUND_EXCEEDED
+#define SLOTS (BOUND + 1)
+#else
+#define SLOTS BOUND
+#endif
+
+#ifdef MUTANT_HALF_IS_A_MAJORITY
+#define MAJORITY (BOUND / 2)
+#else
+#define MAJORITY (BOUND / 2 + 1)
+#endif
+
+/* How long a vote counts, including the time to stop the work. */
+#ifdef MUTANT_NO_DRIFT_MARGIN
+#define VOTE_LIFETIME LEASE
+#else
+#define VOTE_LIFETIME (LEASE - DRIFT)
+#endif
+
+/* How long a new candidacy waits before it votes, at the least. */
+#if defined(MUTANT_NO_WAIT)
+#define FIRST_WAIT 0
+#elif defined(MUTANT_SHORT_WAIT)
+#define FIRST_WAIT (VOTE_LIFETIME - 1)
+#else
+#define FIRST_WAIT (LEASE - DRIFT)
+#endif
+
+#ifndef CAMPAIGN_TIME
+#define CAMPAIGN_TIME VOTE_LIFETIME
+#endif
+
+/* Terms grow with the time of day, so a model with terms has to stop its clock. */
+#define LAST_TICK 4
+#define CANDIDATES 2
+#define NOBODY CANDIDATES
+
+/* For each voter. A new voter has made a promise to NOBODY. All times are the ticks that remain. */
+byte holder[SLOTS] = NOBODY;
+byte promise_left[SLOTS];
+bool is_release_under_way[SLOTS];
+
+/* For each candidate. */
+byte request_left[CANDIDATES];
+byte granted_by[CANDIDATES]; /* one bit for each slot whose present voter has granted the request */
+byte votes[CANDIDATES];
+byte work_left[CANDIDATES];
+
+#ifdef TERMS
+byte now = 1;
+byte last_leader_term;
+byte term[CANDIDATES];
+bool is_elected[CANDIDATES];
+byte highest_term[SLOTS];
+#endif
+
+byte i;
+
+inline forget_request(c) {
+    request_left[c] = 0;
+    granted_by[c] = 0;
+    votes[c] = 0
+}
+
+inline request_votes(c) {
+    forget_request(c);
+    request_left[c] = VOTE_LIFETIME
+}
+
+inline lead(c) {
+#ifdef MUTANT_VOTE_COUNTS_FROM_ANSWER
+    work_left[c] = VOTE_LIFETIME;
+#else
+    work_left[c] = request_left[c];
+#endif
+    forget_request(c);
+    assert(work_left[1 - c] == 0)
+}
+
+inline resign(c) {
+    forget_request(c);
+    work_left[c] = 0;
+#ifdef TERMS
+    term[c] = 0;
+    is_elected[c] = false;
+#endif
+    for (i : 0 .. SLOTS - 1) {
+        is_release_under_way[i] = is_release_under_way[i] || holder[i] == c
+    };
+    i = 0
+}
+
+inline end_promise(v) {
+    holder[v] = NOBODY;
+    promise_left[v] = 0;
+    is_release_under_way[v] = false
+}
+
+#define C _pid
+
+active [CANDIDATES] proctype candidate() {
+end: do
+#ifdef TERMS
+    :: atomic { term[C] == 0 ->
+#ifdef MUTANT_TERM_WITHOUT_CLOCK
+        if :: term[C] = 1 :: term[C] = 2 fi;
+#else
+        if :: term[C] = now :: term[C] = now + SKEW fi;
+#endif
+        request_left[C] = VOTE_LIFETIME }
+    :: d_step { !is_elected[C] && votes[C] >= MAJORITY && VOTE_LIFETIME - request_left[C] < CAMPAIGN_TIME ->
+        assert(term[C] > last_leader_term);
+        last_leader_term = term[C];
+        is_elected[C] = true;
+        lead(C) }
+    :: d_step { is_elected[C] && work_left[C] > 0 -> request_votes(C) }
+    :: d_step { is_elected[C] && work_left[C] > 0 && votes[C] >= MAJORITY -> lead(C) }
+#else
+    :: d_step { request_votes(C) }
+    :: d_step { votes[C] >= MAJORITY -> lead(C) }
+#endif
+    :: d_step { resign(C) }
+    od
+}
+
+#define V (_pid - CANDIDATES)
+
+#define IS_ASKED_BY(c) (request_left[c] > 0 && votes[c] < MAJORITY && !(granted_by[c] & 1 << V))
+
+#ifdef MUTANT_VOTES_FOR_ALL
+#define IS_FREE_FOR(c) true
+#else
+#define IS_FREE_FOR(c) (promise_left[V] == 0 || holder[V] == c)
+#endif
+
+#if defined(TERMS) && !defined(MUTANT_ANY_TERM_IS_ELECTED)
+#define ACCEPTS_TERM_OF(c) (is_elected[c] || term[c] > highest_term[V])
+#else
+#define ACCEPTS_TERM_OF(c) true
+#endif
+
+inline grant(c) {
+    if :: promise_left[V] = LEASE :: promise_left[V] = LEASE - DRIFT fi;
+    holder[V] = c;
+#ifndef MUTANT_RELEASE_WITHOUT_TERM
+    /* A release that is still under way names an earlier term. */
+    is_release_under_way[V] = false;
+#endif
+#ifdef TERMS
+    highest_term[V] = (term[c] > highest_term[V] -> term[c] : highest_term[V]);
+#endif
+    granted_by[c] = granted_by[c] | 1 << V;
+    votes[c]++
+}
+
+inline restart() {
+    if :: V < CANDIDATES -> resign(V) :: else fi;
+    granted_by[0] = granted_by[0] & ~(1 << V);
+    granted_by[1] = granted_by[1] & ~(1 << V);
+#ifdef TERMS
+    highest_term[V] = 0;
+#endif
+    end_promise(V);
+    promise_left[V] = FIRST_WAIT
+}
+
+active [SLOTS] proctype voter() {
+end: do
+    :: atomic { IS_ASKED_BY(0) && IS_FREE_FOR(0) && ACCEPTS_TERM_OF(0) -> grant(0) }
+    :: atomic { IS_ASKED_BY(1) && IS_FREE_FOR(1) && ACCEPTS_TERM_OF(1) -> grant(1) }
+    :: d_step { is_release_under_way[V] -> end_promise(V) }
+#ifdef MUTANT_TRUSTS_FAILURE_DETECTOR
+    /* A firewall that rejects packets looks like a process that has exited. */
+    :: d_step { holder[V] != NOBODY -> end_promise(V) }
+#endif
+    :: atomic { restart() }
+    od
+}
+
+active proctype time() {
+end: do
+    :: d_step {
+#ifdef TERMS
+        now < LAST_TICK -> now++;
+#endif
+        for (i : 0 .. SLOTS - 1) {
+            if :: promise_left[i] > 1 -> promise_left[i]-- :: else -> end_promise(i) fi
+        };
+        for (i : 0 .. CANDIDATES - 1) {
+            if :: request_left[i] > 1 -> request_left[i]-- :: else -> forget_request(i) fi;
+            work_left[i] = (work_left[i] > 0 -> work_left[i] - 1 : 0)
+        };
+        i = 0 }
+    od
+}

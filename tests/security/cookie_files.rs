@@ -1,0 +1,151 @@
+//! Cookie files that have the wrong content for a moment, and the replacement of a leaked cookie.
+
+use std::fs;
+
+use rustix::process::Signal;
+
+use super::fixtures::RotatingAgents;
+use crate::harness::{Agent, Spec, until, write_private as write};
+
+/// Returns whether the first agent answers a stranger with this cookie.
+fn authenticates(cluster: &RotatingAgents, cookie: &str) -> bool {
+    let stranger = Spec::named("stranger").cookie(cookie).bind(&cluster.loopback.at(9));
+    let mut stranger = stranger.no_seeds().start_ready();
+    stranger.run(&["connect", &cluster.loopback.at(1)]);
+    let is_answered = stranger.counter("datagrams_received") > 0;
+    stranger.crash();
+    is_answered
+}
+
+fn roles(agent: &Agent) -> Vec<String> {
+    let status = agent.status();
+    let keys = status["keys"].as_array().expect("a list");
+    keys.iter().map(|key| key["role"].as_str().expect("text").to_owned()).collect()
+}
+
+fn has_problem(agent: &Agent, text: &str) -> bool {
+    agent.status()["problems"].to_string().contains(text)
+}
+
+#[test]
+fn placeholder_never_replaces_a_generated_cookie() {
+    let cluster = RotatingAgents::start();
+    let first = &cluster.agents[0];
+    for placeholder in ["null", "<no value>", &"0d".repeat(16)] {
+        write(&cluster.file(1), placeholder);
+        until("it reports the problem", || has_problem(first, "not 64 hexadecimal digits"));
+        // A template's command reloads the agent after each change.
+        let failed = first.log().matches("reload failed").count();
+        first.signal(Signal::HUP);
+        until("the reload fails", || first.log().matches("reload failed").count() > failed);
+        assert!(!authenticates(&cluster, placeholder), "{placeholder}");
+
+        write(&cluster.file(1), &"0d".repeat(32));
+        until("the problem is gone", || !has_problem(first, "cookie file"));
+    }
+    assert_eq!(roles(first), ["primary"]);
+}
+
+#[test]
+fn cookie_that_never_became_primary_is_withdrawn_with_its_file() {
+    let cluster = RotatingAgents::start();
+    let first = &cluster.agents[0];
+    let foreign = "e3".repeat(32);
+    for next_content in ["0d".repeat(32), "null".to_owned(), String::new()] {
+        write(&cluster.file(1), &foreign);
+        until("it accepts the new cookie", || roles(first) == ["primary", "configured"]);
+        write(&cluster.file(1), &next_content);
+        until("it withdraws the cookie", || roles(first) == ["primary"]);
+    }
+    assert!(!authenticates(&cluster, &foreign));
+    write(&cluster.file(1), &foreign);
+    until("it accepts the cookie again", || roles(first).len() == 2);
+    until("its holder gets an answer", || authenticates(&cluster, &foreign));
+}
+
+#[test]
+fn placeholder_that_an_agent_has_started_with_is_withdrawn_or_reported() {
+    let mut cluster = RotatingAgents::start();
+    cluster.agents[0].leave();
+    for is_used in [false, true] {
+        write(&cluster.file(1), "null");
+        // The agent's own datagrams do not count as a use.
+        let mut restarted = cluster.spec(1).start_ready();
+        restarted.run(&["connect", &cluster.loopback.at(1)]);
+        if is_used {
+            until("a stranger gets an answer", || authenticates(&cluster, "null"));
+        }
+        write(&cluster.file(1), &"0d".repeat(32));
+        restarted.signal(Signal::HUP);
+        restarted.expect_log(&["reloaded the cookies"]);
+        assert_eq!(roles(&restarted).len(), 1 + usize::from(is_used));
+        assert_eq!(has_problem(&restarted, "still lets strangers join"), is_used);
+        restarted.crash();
+    }
+}
+
+#[test]
+fn accepted_cookie_follows_its_file() {
+    let mut cluster = RotatingAgents::start();
+    let file = cluster.dir.path().join("accepted");
+    write(&file, &"e3".repeat(32));
+    cluster.agents[0].leave();
+    let accept = ["--accept-cookie-file", file.to_str().expect("text")];
+    cluster.agents[0] = cluster.spec(1).args(&accept).start_ready();
+    let first = &cluster.agents[0];
+
+    write(&file, "null");
+    until("it reports the problem", || has_problem(first, "not accepting a cookie"));
+    assert_eq!(roles(first), ["primary"]);
+    write(&file, &"e4".repeat(32));
+    until("it accepts the repaired file", || roles(first) == ["primary", "configured"]);
+    fs::remove_file(&file).expect("it is there");
+    until("it withdraws the cookie", || roles(first) == ["primary"]);
+}
+
+#[test]
+fn leaked_cookie_is_replaced_as_the_guide_says() {
+    let cluster = RotatingAgents::start();
+    let new = cluster.dir.path().join("new");
+    write(&new, &"e3".repeat(32));
+    for host in 1..=3 {
+        write(&cluster.file(host), &"e3".repeat(32));
+    }
+    let has_switched = |agent: &Agent| roles(agent) == ["primary", "retired"];
+    until("all have switched", || cluster.agents.iter().all(has_switched));
+    let first = &cluster.agents[0];
+    first.run(&["keys", "revoke", "--others"]).expect_refused(&["--cookie-file"]);
+    let keep = new.to_str().expect("text");
+    first.run(&["keys", "revoke", "--others", "--cookie-file", keep]).expect_success();
+    assert!(cluster.agents.iter().all(|agent| roles(agent) == ["primary"]));
+}
+
+/// The third agent plays the thief, and strikes before the others have switched.
+#[test]
+fn revocation_fails_if_a_thief_has_chosen_the_cookie() {
+    let cluster = RotatingAgents::start();
+    let [first, second, thief] = cluster.agents.as_slice() else { panic!("three agents") };
+    let (new, stolen) = (cluster.dir.path().join("new"), cluster.dir.path().join("stolen"));
+    let operators = "e3".repeat(32);
+    write(&new, &operators);
+    write(&stolen, &"ee".repeat(32));
+    for (host, agent) in [(1, first), (2, second)] {
+        write(&cluster.file(host), &operators);
+        until("it accepts the new cookie", || roles(agent).len() == 2);
+    }
+    thief
+        .run(&["keys", "rotate", "--cookie-file", stolen.to_str().expect("text")])
+        .expect_success();
+
+    let keep = new.to_str().expect("text");
+    let failed = first.run(&["keys", "revoke", "--others", "--cookie-file", keep]);
+    assert!(failed.status == Some(1) && failed.stderr.contains("a different key"), "{failed}");
+    until("it reports the revocation", || has_problem(first, "revoked the new cookie"));
+    first.signal(Signal::HUP);
+    first.expect_log(&["SIGHUP"]);
+    thief.run(&["keys", "rotate"]).expect_success();
+    // So a restart locks the thief out.
+    for host in [1, 2] {
+        assert_eq!(fs::read_to_string(cluster.file(host)).expect("it is there"), operators);
+    }
+}
