@@ -225,7 +225,8 @@ fn rotation_fails_if_a_restart_locks_a_member_out() {
     first.run(&revoke_others(&rotating.file(1))).expect_success();
 }
 
-/// The others have retired the key of the member that missed the switch, and it runs the next rotation.
+/// The others have retired the key of the member that missed the switch, and it runs the next
+/// rotation.
 #[test]
 fn member_that_missed_the_switch_can_complete_the_rotation() {
     let rotating = RotatingAgents::start();
@@ -233,8 +234,6 @@ fn member_that_missed_the_switch_can_complete_the_rotation() {
     let block = |addrs: &[String]| {
         let body = serde_json::json!({ "addrs": addrs }).to_string();
         assert_eq!(Api::of(third.dir()).send("POST", "/v1/block", "", &body).status, 200);
-        // The block is only queued. The node handles requests in order, so this waits for it.
-        third.status();
     };
     let failed = run_with_pause(first, &["keys", "rotate", "--timeout", "1s"], "\"seal\"", || {
         block(&[rotating.loopback.at(1), rotating.loopback.at(2)]);

@@ -367,11 +367,13 @@ impl Cluster {
 
     /// Drops all datagrams from and to these addresses, to simulate a partition.
     ///
-    /// Replaces the previous list, and takes at most 1,024 addresses. Block on both sides, because
-    /// some pings come from a different port.
+    /// Replaces the previous list, and takes at most 1,024 addresses. Returns when the list is in
+    /// force. Block on both sides, because some pings come from a different port.
     #[doc(hidden)]
     pub async fn block(&self, addrs: Vec<SocketAddr>) -> Result<(), Stopped> {
-        self.request(Request::Block(addrs)).await
+        let (answer, blocked) = oneshot::channel();
+        self.request(Request::Block { addrs, answer }).await?;
+        blocked.await.map_err(|_| Stopped)
     }
 
     pub(crate) fn fixed(&self) -> &FixedSettings {

@@ -59,7 +59,10 @@ pub(crate) enum Request {
     },
     SetSeeds(Arc<Seeds>),
     RefreshSeeds,
-    Block(Vec<SocketAddr>),
+    Block {
+        addrs: Vec<SocketAddr>,
+        answer: oneshot::Sender<()>,
+    },
     Advertise(Vec<SocketAddr>),
     /// Changes the record of this node. With `guard`, the edit fails if the service no longer
     /// belongs to that guard. Without `answer`, nobody waits for the result.
@@ -144,8 +147,9 @@ impl Driver {
                 let Addresses { endpoints, all, .. } = self.transport.advertise(&addrs);
                 Command::SetAddresses { endpoints, all }
             }
-            Request::Block(addrs) => {
+            Request::Block { addrs, answer } => {
                 self.state.blocked = addrs.into_iter().take(MAX_BLOCKED).collect();
+                let _ = answer.send(());
                 return;
             }
             Request::Status { answer } => {
