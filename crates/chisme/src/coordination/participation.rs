@@ -32,12 +32,14 @@ impl Participation {
         static NEXT_ID: AtomicU64 = AtomicU64::new(0);
         let lease = LeaseTime::new(quorum.lease).ok_or(CoordinationError::Lease(quorum.lease))?;
         let id = CandidacyId(NEXT_ID.fetch_add(1, Ordering::Relaxed));
+        // A call that is cancelled while it waits for room must not queue a release.
+        let room = cluster.channels().requests.reserve().await.map_err(|_| Stopped)?;
         let (sender, grants) = latest::channel(None);
-        // This exists before the request is sent, so that a cancelled call withdraws the candidacy.
+        // From here on, a cancelled call withdraws the candidacy.
         let participation = Self { cluster: cluster.clone(), id, lease, grants };
         let (answer, result) = oneshot::channel();
         let command = CandidacyCommand::Begin { goal, bound: quorum.bound, lease };
-        cluster.request(Request::BeginCandidacy { id, command, grants: sender, answer }).await?;
+        room.send(Request::BeginCandidacy { id, command, grants: sender, answer });
         result.await.map_err(|_| Stopped)??;
         Ok(participation)
     }

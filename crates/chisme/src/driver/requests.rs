@@ -74,7 +74,11 @@ pub(crate) enum Request {
 }
 
 /// Reports that a guard was dropped. Releases have their own queue, because `drop` cannot wait for
-/// room, and a later request must not overtake them. It holds at most one entry for each guard.
+/// room, and a later request must not overtake them.
+///
+/// The driver empties this queue before each request, and only a request creates a guard. So its
+/// length is limited by the capacity of the request queue, and by a term and a withdrawal for each
+/// of the [`MAX_CANDIDACIES`](chisme_proto::MAX_CANDIDACIES).
 #[derive(Debug)]
 pub(crate) enum Release {
     Term(CandidacyId, Term),
