@@ -273,8 +273,6 @@ pub enum RecordEdit {
     },
     /// Removes the service with this id.
     Deregister(String),
-    /// Applies these changes in order, atomically: if one fails or the result exceeds a limit, none is applied.
-    All(Vec<Self>),
 }
 
 impl Record {
@@ -345,7 +343,6 @@ impl Record {
                 let removed = self.services.remove(&name);
                 removed.map(drop).ok_or(RecordError::NotRegistered(name))?;
             }
-            RecordEdit::All(edits) => edits.into_iter().try_for_each(|edit| self.edit(edit))?,
         }
         Ok(())
     }

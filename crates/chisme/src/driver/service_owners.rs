@@ -28,7 +28,7 @@ pub(crate) struct ServiceOwners {
 #[derive(Debug)]
 enum Change {
     Claim(String, GuardId),
-    Release(Vec<String>),
+    Release(String),
     ReleaseAll,
 }
 
@@ -49,7 +49,12 @@ impl ServiceOwners {
             (RecordEdit::Register(service) | RecordEdit::Put(service), Some(guard)) => {
                 Change::Claim(service.id.clone(), guard)
             }
-            (edit, _) => released_by(edit),
+            (RecordEdit::Register(service) | RecordEdit::Put(service), None) => {
+                Change::Release(service.id.clone())
+            }
+            (RecordEdit::Deregister(name), _) => Change::Release(name.clone()),
+            (RecordEdit::Replace(_), _) => Change::ReleaseAll,
+            _ => return,
         };
         self.pending.insert(request, change);
     }
@@ -61,30 +66,8 @@ impl ServiceOwners {
         }
         match change {
             Change::Claim(name, guard) => _ = self.by_service.insert(name, guard),
-            Change::Release(names) => self.by_service.retain(|service, _| !names.contains(service)),
+            Change::Release(name) => _ = self.by_service.remove(&name),
             Change::ReleaseAll => self.by_service.clear(),
         }
-    }
-}
-
-/// Returns which services have no guard after this edit.
-fn released_by(edit: &RecordEdit) -> Change {
-    match edit {
-        RecordEdit::Register(service) | RecordEdit::Put(service) => {
-            Change::Release(vec![service.id.clone()])
-        }
-        RecordEdit::Deregister(name) => Change::Release(vec![name.clone()]),
-        RecordEdit::Replace(_) => Change::ReleaseAll,
-        RecordEdit::All(edits) => {
-            let mut free = Vec::new();
-            for edit in edits {
-                match released_by(edit) {
-                    Change::Release(names) => free.extend(names),
-                    _ => return Change::ReleaseAll,
-                }
-            }
-            Change::Release(free)
-        }
-        _ => Change::Release(Vec::new()),
     }
 }
