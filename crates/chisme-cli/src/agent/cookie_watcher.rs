@@ -43,8 +43,8 @@ pub(crate) struct CookieWatcher {
     read_at: Instant,
     /// When the pending cookie was first read.
     pending_since: Instant,
-    /// Signals that a cookie file may have changed. It also makes the agent check its description in
-    /// the runtime directory, which names the cookie file.
+    /// Signals that a cookie file may have changed. It also makes the agent check its description
+    /// in the runtime directory, which names the cookie file.
     dir_changes: watch::Sender<()>,
 }
 
@@ -214,7 +214,8 @@ impl CookieWatcher {
         }
     }
 
-    /// Waits until the pending cookie can become the primary cookie. Without one, it waits for ever.
+    /// Waits until the pending cookie can become the primary cookie. Without one, it waits for
+    /// ever.
     async fn members_ready(&self, cluster: &Cluster) {
         match &self.state.pending {
             Some(pending) => {

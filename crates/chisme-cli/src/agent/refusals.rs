@@ -1,4 +1,5 @@
-//! Shows refused API requests and DNS queries to the operator: in the status, the metrics and the log.
+//! Shows refused API requests and DNS queries to the operator: in the status, the metrics and the
+//! log.
 //!
 //! Many clients do not show an error, so an operator sees only that a service is missing.
 
@@ -17,7 +18,8 @@ use crate::listener::source::Source;
 
 const METRIC: &str = "chisme_requests_refused_total";
 
-/// Each reason gets at most this many log lines per window, and each line is logged once per window.
+/// Each reason gets at most this many log lines per window, and each line is logged once per
+/// window.
 const MAX_LINES_PER_WINDOW: usize = 5;
 const LOG_WINDOW: Duration = Duration::from_secs(60);
 
@@ -122,7 +124,8 @@ impl Refusals {
         history.notices.add_text(notice, SystemTime::now());
     }
 
-    /// Warns once that a client sends a token. Its operator may think that tokens protect the agent.
+    /// Warns once that a client sends a token. Its operator may think that tokens protect the
+    /// agent.
     pub(crate) fn note_unchecked_token(&self, client: Source) {
         self.unchecked_token.get_or_init(|| {
             let text = format!(

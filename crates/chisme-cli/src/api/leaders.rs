@@ -57,13 +57,15 @@ pub(crate) struct CandidacyRequest {
     )]
     #[cfg_attr(test, schema(value_type = Option<String>, nullable = false))]
     pub(crate) lease: Option<Duration>,
-    /// The ID of a service on this agent. If its health checks have passed during a term and then fail, the term ends.
+    /// The ID of a service on this agent. If its health checks have passed during a term and then
+    /// fail, the term ends.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schema(nullable = false))]
     pub(crate) service: Option<String>,
 }
 
-/// The role of a candidate. After `leading`, any response but `leading` with the same term ends the term.
+/// The role of a candidate. After `leading`, any response but `leading` with the same term ends the
+/// term.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "role", rename_all = "snake_case")]
 #[cfg_attr(test, derive(utoipa::ToSchema))]

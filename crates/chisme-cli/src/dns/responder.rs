@@ -63,8 +63,8 @@ impl Responder {
         Some(response::write(&query, &answer, &self.zone, transport))
     }
 
-    /// Records at most the domain of the name. The status is open to all readers, and a host may send
-    /// all its queries here.
+    /// Records at most the domain of the name. The status is open to all readers, and a host may
+    /// send all its queries here.
     fn record_foreign_domain(&self, name: &str, client: Source) {
         let (domain, advice) = match discovery_domain(name) {
             Some(domain) => (domain, format!("unless it is started with --dns-domain {domain}")),

@@ -57,7 +57,8 @@ fn reason_of(response: &Response) -> Option<Reason> {
     }
 }
 
-/// Returns the route of a request. The path itself may contain a token, as `/v1/acl/info/TOKEN` does.
+/// Returns the route of a request. The path itself may contain a token, as `/v1/acl/info/TOKEN`
+/// does.
 fn route_of(request: &Request) -> String {
     if let Some(route) = request.extensions().get::<MatchedPath>() {
         return route.as_str().replace("{*", "{");
@@ -71,8 +72,8 @@ fn route_of(request: &Request) -> String {
     segments.join("/")
 }
 
-/// Hides the values that an error quotes, such as a check's URL with its password. Short words stay,
-/// such as the name of a field, unless serde has found them in the wrong place.
+/// Hides the values that an error quotes, such as a check's URL with its password. Short words
+/// stay, such as the name of a field, unless serde has found them in the wrong place.
 fn without_values(error: &str) -> String {
     let unescaped = error.replace(r"\\", "?").replace(r#"\""#, "?");
     let mut safe = String::new();

@@ -46,8 +46,8 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// Returns whether both ends have loopback addresses. The source alone proves nothing: the proxy
-    /// of a service mesh forwards remote clients from 127.0.0.6 to the pod's address.
+    /// Returns whether both ends have loopback addresses. The source alone proves nothing: the
+    /// proxy of a service mesh forwards remote clients from 127.0.0.6 to the pod's address.
     pub(super) fn is_loopback(self) -> bool {
         match (self.source, self.local_ip) {
             (Source::Ip(source), Some(local)) => source.is_loopback() && local.is_loopback(),
@@ -115,8 +115,8 @@ impl Server {
     }
 }
 
-/// Handles the request of one connection. Handlers find the [`Client`] and the [`Connection`] in the
-/// extensions of the request.
+/// Handles the request of one connection. Handlers find the [`Client`] and the [`Connection`] in
+/// the extensions of the request.
 pub(crate) async fn serve_connection<S>(
     stream: S,
     client: Client,

@@ -61,8 +61,8 @@ struct Stream {
 /// Whether the readers can tell that a stream has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum End {
-    /// Further messages may follow. The readers got the last one at this time, unless they got none,
-    /// or `Missed` has marked the end since.
+    /// Further messages may follow. The readers got the last one at this time, unless they got
+    /// none, or `Missed` has marked the end since.
     Open(Option<Instant>),
     /// The sender has left with its last number.
     Closed,
@@ -303,9 +303,9 @@ impl PubSub {
         self.mark_previous_end(origin, cx);
     }
 
-    /// Reports `Missed` if nothing marks the end of the sender's session before `origin`. The `Missed`
-    /// of a crash does not if repaired messages have followed it. Without this rule, 17 of 1,200
-    /// seeds fail the test `missed_comes_before_each_gap_under_random_faults`.
+    /// Reports `Missed` if nothing marks the end of the sender's session before `origin`. The
+    /// `Missed` of a crash does not if repaired messages have followed it. Without this rule, 17 of
+    /// 1,200 seeds fail the test `missed_comes_before_each_gap_under_random_faults`.
     pub(super) fn mark_previous_end(&mut self, origin: Origin, cx: &mut Context<'_>) {
         let oldest = Origin { session: Session::NONE, ..origin };
         let mut earlier = self.streams.all.range_mut(oldest..origin);

@@ -166,7 +166,8 @@ impl Security {
         cx.output(Output::KeysChanged { request, members });
     }
 
-    /// Carries out the order of a member, or takes the report of one. `key` has opened the datagram.
+    /// Carries out the order of a member, or takes the report of one. `key` has opened the
+    /// datagram.
     pub(crate) fn handle_keys(
         &mut self,
         peer: &Peer,

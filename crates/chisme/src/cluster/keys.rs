@@ -68,8 +68,8 @@ impl Keys<'_> {
     /// The previous cookie is retired. It stays accepted until [`revoke`](Self::revoke) is called,
     /// because peers may still use it, but its holders can no longer change this node's keys.
     /// If no peer has ever used it, it is rejected at once.
-    /// `accepted` has the same effect as in [`set_accepted`](Self::set_accepted). The node accepts up
-    /// to eight cookies besides the one it seals with.
+    /// `accepted` has the same effect as in [`set_accepted`](Self::set_accepted). The node accepts
+    /// up to eight cookies besides the one it seals with.
     ///
     /// Cancel safe.
     pub async fn set_cookie(self, cookie: Cookie, accepted: Vec<Cookie>) -> Result<(), Stopped> {
@@ -82,8 +82,8 @@ impl Keys<'_> {
     /// Makes this node also accept datagrams sealed with `cookies`. Other members are unaffected.
     ///
     /// The list replaces the previous list, including that of
-    /// [`Builder::accept_cookie`](crate::Builder::accept_cookie). A cookie that is no longer listed is
-    /// rejected from now on, unless this node has sealed with it or a member has installed it.
+    /// [`Builder::accept_cookie`](crate::Builder::accept_cookie). A cookie that is no longer listed
+    /// is rejected from now on, unless this node has sealed with it or a member has installed it.
     ///
     /// Cancel safe.
     pub async fn set_accepted(self, cookies: Vec<Cookie>) -> Result<(), Stopped> {

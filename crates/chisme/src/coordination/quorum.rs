@@ -15,7 +15,8 @@ use crate::{ChangeError, Member, Snapshot, Stopped};
 /// use std::time::Duration;
 ///
 /// let invoices = cluster.lead("invoices", 3).await?;
-/// let reindex = cluster.lead("reindex", chisme::Quorum::new(3).lease(Duration::from_secs(30))).await?;
+/// let patient = chisme::Quorum::new(3).lease(Duration::from_secs(30));
+/// let reindex = cluster.lead("reindex", patient).await?;
 /// # Ok(())
 /// # }
 /// ```

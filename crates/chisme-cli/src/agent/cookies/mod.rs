@@ -1,9 +1,9 @@
 //! The rules for the cookie files of a running agent. `cookie_watcher` applies them.
 //!
 //! The cookie files of a cluster do not change at the same moment: Kubernetes takes up to two
-//! minutes to update a mounted Secret. So an agent first only accepts a new cookie, and makes it the
-//! primary cookie once all members accept it. The cookie is not sent to other members, because the
-//! old one may have leaked.
+//! minutes to update a mounted Secret. So an agent first only accepts a new cookie, and makes it
+//! the primary cookie once all members accept it. The cookie is not sent to other members, because
+//! the old one may have leaked.
 //!
 //! | file | subject |
 //! |---|---|

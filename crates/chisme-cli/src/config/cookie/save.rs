@@ -15,8 +15,8 @@ use crate::config::flags::AgentArgs;
 use crate::process::home_dir::tilde;
 use crate::runtime_dir::directory::RuntimeDir;
 
-/// Replaces a cookie file at once, so that a reader finds the old cookie or the new one. `known` is the
-/// cookie that the agent expects in the file.
+/// Replaces a cookie file at once, so that a reader finds the old cookie or the new one. `known` is
+/// the cookie that the agent expects in the file.
 fn replace(path: &Path, cookie: &Cookie, known: Option<&Cookie>) -> std::io::Result<()> {
     let mut name = path.file_name().unwrap_or_default().to_owned();
     name.push(format!(".{}", std::process::id()));

@@ -155,8 +155,8 @@ pub(crate) struct AgentArgs {
     /// read the cluster state. [default: none, only the Unix socket]
     #[arg(long, value_name = "ADDR:PORT", value_parser = values::address, help_heading = "HTTP")]
     pub(crate) http: Option<SocketAddr>,
-    /// Allow clients of --http to register services, publish messages and take leadership across the
-    /// cluster, and to stop the agent. Without --http-token-file, only connections between two
+    /// Allow clients of --http to register services, publish messages and take leadership across
+    /// the cluster, and to stop the agent. Without --http-token-file, only connections between two
     /// loopback addresses can write.
     #[arg(long, value_name = "BOOL", action = ArgAction::Set, default_value_t = false, help_heading = "HTTP")]
     pub(crate) http_write: bool,

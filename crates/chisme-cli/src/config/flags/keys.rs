@@ -49,8 +49,8 @@ pub(crate) enum KeysCommand {
         /// Revoke all keys except that of --cookie-file. Fails if a member sends with another key.
         #[arg(long, conflicts_with = "key", requires = "cookie_file")]
         others: bool,
-        /// File with the cookie that --others keeps; `-` reads stdin. After a leak, use your own copy
-        /// of the new cookie, not an agent's cookie file.
+        /// File with the cookie that --others keeps; `-` reads stdin. After a leak, use your own
+        /// copy of the new cookie, not an agent's cookie file.
         #[arg(long, value_name = "FILE", requires = "others", conflicts_with = "key")]
         cookie_file: Option<PathBuf>,
         /// Continue even if members are down or have just left. Those members need a current cookie

@@ -26,7 +26,8 @@ pub(crate) struct RunArgs {
     #[arg(value_parser = RangedU64ValueParser::<usize>::new().range(1..=MAX_PARTICIPANTS as u64))]
     pub(crate) max_candidates: Option<usize>,
     /// Lease time of the job, from 1s to 60s. Failover after a crash takes this long, and a leader
-    /// survives a network outage of 40 % of it. Use the same value on all candidates. [default: 2.5s]
+    /// survives a network outage of 40 % of it. Use the same value on all candidates.
+    /// [default: 2.5s]
     #[arg(long, value_name = "TIME", requires = "leader", value_parser = values::lease)]
     pub(crate) lease: Option<Duration>,
     /// How long a leader's program may take to exit after SIGTERM before it is killed and the next

@@ -31,11 +31,12 @@ pub(crate) async fn jobs(State(shared): State<HandlerState>) -> Response {
 
 /// Become a candidate for a job, or renew the candidacy.
 ///
-/// `owner` is required. Repeat the same request every 200 ms, or every 80 ms for a lease of 1 s. While the candidate waits, the
-/// agent holds each request for that long. A waiting candidacy ends one lease after its last request, and after 2.5 s at the latest.
+/// `owner` is required. Repeat the same request every 200 ms, or every 80 ms for a lease of 1 s.
+/// While the candidate waits, the agent holds each request for that long. A waiting candidacy ends
+/// one lease after its last request, and after 2.5 s at the latest.
 ///
-/// A term ends `time_left_ms` after you sent the last request that returned `leading`, or with any other response. Stop the work
-/// within `stop_time_ms` from then.
+/// A term ends `time_left_ms` after you sent the last request that returned `leading`, or with any
+/// other response. Stop the work within `stop_time_ms` from then.
 #[cfg_attr(test, utoipa::path(
     put, path = "/v1/leaders/{name}",
     params(("name" = String, Path, description = "The name of the job."), Candidate),

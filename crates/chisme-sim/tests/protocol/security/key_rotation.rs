@@ -399,7 +399,8 @@ fn interrupted_rotation_is_completed_from_either_side() {
     }
 }
 
-/// A thief can force this switch with a Refused under the old key, after it has planted its own key.
+/// A thief can force this switch with a Refused under the old key, after it has planted its own
+/// key.
 #[test]
 fn member_that_follows_the_others_retires_installed_keys() {
     let mut cluster = Simulation::of(3, 1);

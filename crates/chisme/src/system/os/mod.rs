@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | `linux` | Linux | optional kernel features: timerfd, netlink, the sender of an ICMP error |
 //! | `portable` | other systems | the same items, which report that the feature is missing |
-//! | `unix`, `windows` | each family | signals, the uptime, the host name, name servers, socket errors |
+//! | `unix`, `windows` | each family | signals, uptime, host name, name servers, socket errors |
 //!
 //! `--cfg chisme_portable` selects `portable` on Linux, so that tests can run the code that macOS uses.
 
