@@ -5,7 +5,7 @@ use std::net::{SocketAddr, UdpSocket};
 use chisme::status::ContactResult;
 use chisme::{Event, StartError};
 
-use super::{SOON, join, node, not_joined, port, started};
+use super::{SOON, join, node, node_at, not_joined, port, started, unused_addr};
 
 #[tokio::test]
 async fn nodes_of_ipv4_find_each_other() {
@@ -21,8 +21,8 @@ async fn nodes_of_ipv4_find_each_other() {
 
 #[tokio::test]
 async fn nodes_of_ipv6_find_each_other() {
-    let a = node("a@h", "[::1]:0").start().await.expect("it starts");
-    let b = node("b@h", "[::1]:0").start().await.expect("it starts");
+    let a = node("a@h", "::1").start().await.expect("it starts");
+    let b = node("b@h", "::1").start().await.expect("it starts");
     join(&b, &a).await;
     assert_eq!(a.snapshot().others().next().expect("a peer").endpoints.v4, None);
     assert!(b.ping("a@h").await.expect("it answers") < SOON);
@@ -30,14 +30,14 @@ async fn nodes_of_ipv6_find_each_other() {
 
 #[tokio::test]
 async fn one_dual_stack_socket_serves_both_families() {
-    let both = node("both@h", "[::]:0")
+    let both = node("both@h", "::")
         .advertise("127.0.0.1:0".parse().expect("an address"))
         .advertise("[::1]:0".parse().expect("an address"))
         .start()
         .await
         .expect("it starts");
     let v4 = started("v4@h").await;
-    let v6 = node("v6@h", "[::1]:0").start().await.expect("it starts");
+    let v6 = node("v6@h", "::1").start().await.expect("it starts");
     let at = |ip: &str| format!("{ip}:{}", port(&both));
     assert!(v4.connect(&at("127.0.0.1")).await.expect("an address").joined());
     assert!(v6.connect(&at("[::1]")).await.expect("an address").joined());
@@ -48,12 +48,9 @@ async fn one_dual_stack_socket_serves_both_families() {
 
 #[tokio::test]
 async fn one_socket_per_family_serves_both() {
-    let both = node("both@h", "127.0.0.1:0")
-        .bind("[::1]:0".parse().expect("an address"))
-        .start()
-        .await
-        .expect("it starts");
-    let v6 = node("v6@h", "[::1]:0").start().await.expect("it starts");
+    let both =
+        node("both@h", "127.0.0.1").bind(unused_addr("::1")).start().await.expect("it starts");
+    let v6 = node("v6@h", "::1").start().await.expect("it starts");
     let v4 = started("v4@h").await;
     assert!(v4.connect(&both.local_addrs()[0].to_string()).await.expect("an address").joined());
     assert!(v6.connect(&both.local_addrs()[1].to_string()).await.expect("an address").joined());
@@ -62,7 +59,7 @@ async fn one_socket_per_family_serves_both() {
 
 #[tokio::test]
 async fn unspecified_address_is_advertised_as_configured() {
-    let a = node("a@h", "0.0.0.0:0")
+    let a = node("a@h", "0.0.0.0")
         .advertise("127.0.0.1:0".parse().expect("an address"))
         .start()
         .await
@@ -81,7 +78,7 @@ async fn unspecified_address_is_advertised_as_configured() {
 async fn unreached_advertised_address_is_reported() {
     let silent = UdpSocket::bind("127.0.0.1:0").expect("a free port");
     let advertised = silent.local_addr().expect("it is bound");
-    let wrong = node("wrong@h", "127.0.0.1:0").advertise(advertised).start().await;
+    let wrong = node("wrong@h", "127.0.0.1").advertise(advertised).start().await;
     let wrong = wrong.expect("it starts");
     let mut events = wrong.events();
     let a = started("a@h").await;
@@ -102,14 +99,14 @@ async fn unreached_advertised_address_is_reported() {
 async fn port_in_use_is_named_in_error() {
     let taken = UdpSocket::bind("127.0.0.1:0").expect("a free port");
     let addr = taken.local_addr().expect("it is bound");
-    let error = node("a@h", &addr.to_string()).start().await.expect_err("it is taken");
+    let error = node_at("a@h", addr).start().await.expect_err("it is taken");
     assert!(matches!(&error, StartError::Bind { addr: at, .. } if *at == addr), "{error:?}");
     assert!(error.to_string().contains(&addr.to_string()), "{error}");
 }
 
 #[tokio::test]
 async fn second_address_of_family_is_rejected() {
-    let builder = node("a@h", "127.0.0.1:0").bind("127.0.0.2:0".parse().expect("an address"));
+    let builder = node("a@h", "127.0.0.1").bind("127.0.0.2:0".parse().expect("an address"));
     let error = builder.start().await.expect_err("two of one family");
     assert!(matches!(error, StartError::TooManyAddresses(_)), "{error:?}");
 }
@@ -117,7 +114,7 @@ async fn second_address_of_family_is_rejected() {
 #[tokio::test]
 async fn closed_port_does_not_stop_node() {
     let a = started("a@h").await;
-    let closed = UdpSocket::bind("127.0.0.1:0").and_then(|s| s.local_addr()).expect("a port");
+    let closed = unused_addr("127.0.0.1");
     assert_eq!(not_joined(&a, &closed.to_string()).await, ContactResult::NoAnswer);
     let b = started("b@h").await;
     join(&b, &a).await;

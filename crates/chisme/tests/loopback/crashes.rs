@@ -1,15 +1,15 @@
 //! Processes that end or freeze while their hosts still run, and strangers that open connections.
 
 use std::io::{ErrorKind, Read, Write};
-use std::net::{TcpStream, UdpSocket};
+use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use chisme::{Cluster, Detector, Member, MemberState};
 
-use super::{NEVER, SOON, join, node};
+use super::{NEVER, SOON, join, node, unused_addr};
 
-async fn started(name: &str, addr: &str) -> Cluster {
-    node(name, addr).start().await.expect("it starts")
+async fn started(name: &str, ip: &str) -> Cluster {
+    node(name, ip).start().await.expect("it starts")
 }
 
 async fn counter(cluster: &Cluster, wanted: &str) -> u64 {
@@ -39,11 +39,14 @@ async fn gone(cluster: &Cluster, name: &str) -> MemberState {
             events.next().await;
         }
     };
-    tokio::time::timeout(SOON, gone).await.expect("the kernel said so")
+    let Ok(state) = tokio::time::timeout(SOON, gone).await else {
+        panic!("{name} is still up: {:#?}\n{:#?}", cluster.members(), cluster.status().await);
+    };
+    state
 }
 
 async fn crash_is_noticed(on: [&str; 2], lifelines: bool) {
-    let start = |name, addr| node(name, addr).lifelines(lifelines).start();
+    let start = |name, ip| node(name, ip).lifelines(lifelines).start();
     let (a, b) = (start("a@h", on[0]).await, start("b@h", on[1]).await);
     let (a, b) = (a.expect("it starts"), b.expect("it starts"));
     join(&b, &a).await;
@@ -57,17 +60,17 @@ async fn crash_is_noticed(on: [&str; 2], lifelines: bool) {
 
 #[tokio::test]
 async fn crash_is_noticed_over_ipv4() {
-    crash_is_noticed(["127.0.0.1:0", "127.0.0.1:0"], true).await;
+    crash_is_noticed(["127.0.0.1", "127.0.0.1"], true).await;
 }
 
 #[tokio::test]
 async fn crash_is_noticed_over_ipv6() {
-    crash_is_noticed(["[::1]:0", "[::1]:0"], true).await;
+    crash_is_noticed(["::1", "::1"], true).await;
 }
 
 #[tokio::test]
 async fn crash_is_noticed_without_lifelines() {
-    crash_is_noticed(["127.0.0.1:0", "127.0.0.1:0"], false).await;
+    crash_is_noticed(["127.0.0.1", "127.0.0.1"], false).await;
 }
 
 /// Starts two nodes. The first one gives a silent member 1.5 s, or `busy_timeout` if the member's kernel answers.
@@ -85,7 +88,7 @@ async fn pair(on: &str, busy_timeout: Duration) -> (Cluster, Cluster) {
 
 #[tokio::test]
 async fn blocked_member_looks_like_a_dead_host() {
-    let (a, b) = pair("127.0.0.1:0", NEVER).await;
+    let (a, b) = pair("127.0.0.1", NEVER).await;
     a.block(b.local_addrs().to_vec()).await.expect("it runs");
     assert_eq!(gone(&a, "b@h").await, MemberState::Down);
 }
@@ -98,7 +101,7 @@ async fn crash_is_known_to_all_without_probes() {
     detector.suspicion_timeout = NEVER;
     let mut nodes = Vec::new();
     for n in 0..6 {
-        let builder = node(&format!("n{n}@h"), "127.0.0.1:0").detector(detector.clone());
+        let builder = node(&format!("n{n}@h"), "127.0.0.1").detector(detector.clone());
         nodes.push(builder.start().await.expect("it starts"));
         if n > 0 {
             join(&nodes[n], &nodes[0]).await;
@@ -118,10 +121,9 @@ async fn crash_is_known_to_all_without_probes() {
 #[tokio::test]
 async fn errors_of_closed_ports_disturb_no_member() {
     let begun = Instant::now();
-    let (a, b) = (started("a@h", "127.0.0.1:0").await, started("b@h", "127.0.0.1:0").await);
+    let (a, b) = (started("a@h", "127.0.0.1").await, started("b@h", "127.0.0.1").await);
     join(&b, &a).await;
-    let closed = UdpSocket::bind("127.0.0.1:0").and_then(|socket| socket.local_addr());
-    let closed = closed.expect("a port that was free a moment ago");
+    let closed = unused_addr("127.0.0.1");
     let elsewhere = a.connect("127.0.0.1:1");
     let at_closed = closed.to_string();
     let more = a.connect(&at_closed);
@@ -151,7 +153,7 @@ fn expect_closed(node: &Cluster, first: &[u8]) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn strangers_are_disconnected() {
-    let node = started("a@h", "127.0.0.1:0").await;
+    let node = started("a@h", "127.0.0.1").await;
     for (first, rejected) in [
         (&b""[..], None),
         (&[0, 5, 1, 2], None),
@@ -190,12 +192,12 @@ mod linux {
 
     #[tokio::test]
     async fn busy_member_has_more_time_over_ipv4() {
-        busy_member_has_more_time("127.0.0.1:0").await;
+        busy_member_has_more_time("127.0.0.1").await;
     }
 
     #[tokio::test]
     async fn busy_member_has_more_time_over_ipv6() {
-        busy_member_has_more_time("[::1]:0").await;
+        busy_member_has_more_time("::1").await;
     }
 
     /// Connects from the address 127.0.0.`host`, so that the many ports are not missing for the nodes of other tests.
@@ -210,7 +212,7 @@ mod linux {
     /// changes nothing. The unit tests of `lifeline` check the exact limits.
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn many_connections_change_nothing() {
-        let (a, b) = (started("a@h", "127.0.0.1:0").await, started("b@h", "127.0.0.1:0").await);
+        let (a, b) = (started("a@h", "127.0.0.1").await, started("b@h", "127.0.0.1").await);
         join(&b, &a).await;
         lifelines_opened(&b, 1).await;
         let addr = a.local_addrs()[0];

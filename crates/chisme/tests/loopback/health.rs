@@ -8,7 +8,7 @@ use super::{SOON, join, node, started, until};
 
 /// Starts a node with the default suspicion timeout, which also decides how long an answer of a member counts.
 async fn with_default_timeouts(name: &str) -> Cluster {
-    node(name, "127.0.0.1:0").detector(Detector::default()).start().await.expect("it starts")
+    node(name, "127.0.0.1").detector(Detector::default()).start().await.expect("it starts")
 }
 
 #[tokio::test]

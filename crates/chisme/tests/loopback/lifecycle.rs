@@ -9,7 +9,7 @@ use chisme::{
     WaitError, select,
 };
 
-use super::{SOON, cookie, impatient, join, node, not_joined, started};
+use super::{SOON, cookie, impatient, join, node, node_at, not_joined, started};
 
 #[tokio::test]
 async fn wrong_settings_fail_before_start() {
@@ -26,7 +26,7 @@ async fn wrong_settings_fail_before_start() {
 #[tokio::test]
 async fn session_is_older_than_stretched_cookie() {
     let stretched = Cookie::new("a cookie that takes a while").expect("valid");
-    let start = node("a@h", "127.0.0.1:0").cookie(stretched).start();
+    let start = node("a@h", "127.0.0.1").cookie(stretched).start();
     // `join` polls the start first, and that waits for the cookie.
     let (started, waiting) = tokio::join!(start, async { SystemTime::now() });
     let session = started.expect("it starts").snapshot().local().session;
@@ -51,7 +51,7 @@ async fn connect_reports_result_of_each_contact() {
 async fn another_cookie_meets_silence() {
     let a = started("a@h").await;
     let other = Cookie::new("another cookie than theirs").expect("valid");
-    let b = node("b@h", "127.0.0.1:0").cookie(other).start().await.expect("it starts");
+    let b = node("b@h", "127.0.0.1").cookie(other).start().await.expect("it starts");
     let to_a = a.local_addrs()[0].to_string();
     assert_eq!(not_joined(&b, &to_a).await, ContactResult::NoAnswer);
     let counters = a.status().await.expect("it runs").node.counters;
@@ -133,11 +133,11 @@ async fn port_is_free_when_leave_returns() {
 
 #[tokio::test]
 async fn port_is_free_after_a_drop_and_after_a_stop() {
-    let addr = started("a@h").await.local_addrs()[0].to_string();
+    let addr = started("a@h").await.local_addrs()[0];
     let mut stopped = Vec::new();
     for _ in 0..50 {
-        drop(node("a@h", &addr).start().await.expect("the port is free"));
-        let cluster = node("a@h", &addr).start().await.expect("the port is free");
+        drop(node_at("a@h", addr).start().await.expect("the port is free"));
+        let cluster = node_at("a@h", addr).start().await.expect("the port is free");
         cluster.stop().await;
         assert_eq!(cluster.stopped().await, StopReason::Stopped);
         stopped.push(cluster);

@@ -7,6 +7,7 @@ mod health;
 mod hung_runtime;
 mod lifecycle;
 mod messages;
+mod ports;
 mod services;
 
 use std::net::SocketAddr;
@@ -14,6 +15,8 @@ use std::time::Duration;
 
 use chisme::status::ContactResult;
 use chisme::{Builder, Cluster, ConnectError, Cookie, Detector};
+
+use self::ports::unused_addr;
 
 /// The deadline of every wait. It only ends a test that hangs.
 pub(crate) const SOON: Duration = Duration::from_secs(120);
@@ -27,12 +30,17 @@ pub(crate) fn cookie() -> Cookie {
 /// A timeout that does not expire within a test.
 pub(crate) const NEVER: Duration = Duration::from_secs(3_600);
 
-/// Returns the builder of a node that is bound to `addr`. Its suspicions do not expire, so a busy machine cannot make it report a
-/// running member down. It still detects a crash, because the member's host refuses Pings.
-pub(crate) fn node(name: &str, addr: &str) -> Builder {
+/// Returns the builder of a node on an unused port of `ip`.
+pub(crate) fn node(name: &str, ip: &str) -> Builder {
+    node_at(name, unused_addr(ip))
+}
+
+/// Returns the builder of a node that is bound to `addr`. Its suspicions do not expire, so a busy
+/// machine cannot make it report a running member down. It still detects a crash, because the
+/// member's host refuses Pings.
+pub(crate) fn node_at(name: &str, addr: SocketAddr) -> Builder {
     let mut detector = Detector::default();
     detector.suspicion_timeout = NEVER;
-    let addr: SocketAddr = addr.parse().expect("an address");
     Cluster::builder(name).cookie(cookie()).bind(addr).detector(detector)
 }
 
@@ -44,12 +52,12 @@ pub(crate) async fn impatient(name: &str) -> Cluster {
     detector.suspicion_timeout = Duration::from_millis(600);
     // This host lives on when a member does not answer any more.
     detector.busy_timeout = Duration::ZERO;
-    node(name, "127.0.0.1:0").detector(detector).start().await.expect("it starts")
+    node(name, "127.0.0.1").detector(detector).start().await.expect("it starts")
 }
 
 /// Starts a node on a free port of 127.0.0.1.
 pub(crate) async fn started(name: &str) -> Cluster {
-    node(name, "127.0.0.1:0").start().await.expect("it starts")
+    node(name, "127.0.0.1").start().await.expect("it starts")
 }
 
 pub(crate) fn port(cluster: &Cluster) -> u16 {

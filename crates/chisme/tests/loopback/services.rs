@@ -13,7 +13,7 @@ fn nodes(cluster: &Cluster, service: &str) -> Vec<String> {
 
 #[tokio::test]
 async fn tags_reach_own_snapshot_and_peers() {
-    let a = node("a@h", "127.0.0.1:0").tag("zone", "eu-1").start().await.expect("it starts");
+    let a = node("a@h", "127.0.0.1").tag("zone", "eu-1").start().await.expect("it starts");
     let b = started("b@h").await;
     join(&b, &a).await;
     let tag_of_a = |cluster: &Cluster, key: &str| {
@@ -94,7 +94,7 @@ async fn cancelled_registration_leaves_no_service() {
 #[tokio::test]
 async fn leaving_member_removes_its_instances() {
     let service = Service::new("billing", 8080);
-    let a = node("a@h", "127.0.0.1:0").service(service).start().await.expect("it starts");
+    let a = node("a@h", "127.0.0.1").service(service).start().await.expect("it starts");
     let b = started("b@h").await;
     join(&b, &a).await;
     b.wait_for_services(&["billing"], SOON).await.expect("it runs");
