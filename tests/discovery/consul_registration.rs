@@ -62,7 +62,7 @@ fn service_fails_when_its_ttl_runs_out() {
 fn checks_survive_a_crash_of_the_agent() {
     let place = AgentFixture::new();
     let mut agent = place.start(&[]);
-    let listener = TcpListener::bind((place.loopback.ip(1), 0)).expect("a free port");
+    let listener = TcpListener::bind(place.loopback.service(1)).expect("a free port");
     let check = json!({ "TCP": listener.local_addr().expect("bound"), "Interval": "200ms" });
     put(&Api::of(place.path()), "service/register", &web(&check));
     expect_passing(&Api::of(place.path()), true);

@@ -182,10 +182,8 @@ async fn refused_requests_go_elsewhere() {
     let cookie = Cookie::random();
     let (good, dead) = (node("good@h", &cookie).await, node("dead@h", &cookie).await);
     dead.connect(&good.local_addrs()[0].to_string()).await.expect("it answers");
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-    let port = listener.local_addr().expect("it is bound").port();
-    drop(listener);
-    dead.register(Service::new("health", port)).await.expect("it is free").keep();
+    // Nothing listens there. A freed ephemeral port could go to the server of another test.
+    dead.register(Service::new("health", 1)).await.expect("it is free").keep();
     let mut health = HealthClient::new(chisme_tonic::channel(&good, "health"));
     good.wait_for_services(&["health"], SOON).await.expect("it is known");
     let error = call(&mut health).await.expect_err("nobody listens");
