@@ -34,6 +34,13 @@ time.sleep(600)
 /// The statement for a child that stays in the process group of the program.
 const STAY_IN_GROUP: &str = "pass";
 
+/// What `chisme run` prints when a term begins.
+const ELECTED: &str = "is the leader in term";
+
+/// Flags for a frequent check that fails only by its exit status. The default timeout is half the
+/// interval, which a shell exceeds on a busy machine.
+const FREQUENT_CHECK: &[&str] = &["--interval", "100ms", "--check-timeout", "20s"];
+
 struct Election {
     commands: Vec<Program>,
     agents: Vec<Agent>,
@@ -121,7 +128,12 @@ fn expect_stop_without_a_majority(in_child: &str) {
     for other in (0..3).filter(|other| *other != leader) {
         election.agents[other].crash();
     }
-    election.commands[leader].expect("lost leadership");
+    // On a busy machine, the leader may have lost an earlier term, too.
+    until("the last term is lost", || {
+        let lines = election.commands[leader].lines();
+        let mut since_election = lines.iter().rev().take_while(|line| !line.contains(ELECTED));
+        since_election.any(|line| line.contains("lost leadership"))
+    });
     assert!(!election.is_program_running());
     until("nobody is shown as the leader", || {
         chisme_json(election.agents[leader].dir(), &["leaders", "--json"])[0]["leader"].is_null()
@@ -198,7 +210,7 @@ fn leader_resigns_when_a_check_that_has_passed_fails() {
     let dir = TempDir::new().expect("made");
     let healthy = dir.path().join("healthy");
     let check = format!("exec:test -e {}", healthy.display());
-    let flags = ["--service", "db:5432", "--check", &check, "--interval", "100ms"];
+    let flags = [&["--service", "db:5432", "--check", &check], FREQUENT_CHECK].concat();
     let command = single_candidate(&agent, &dir, &flags, "exec sleep 600");
     let status_is = |status: &str| agent.run(&["services"]).stdout.contains(status);
     until("the check has not passed yet", || status_is("starting"));
@@ -220,7 +232,8 @@ fn check_that_fails_during_a_graceful_stop_does_not_cut_it_short() {
     let (agent, _) = agent(&loopback, 1, &[]);
     let dir = TempDir::new().expect("made");
     let check = format!("exec:test ! -e {}/stopping", dir.path().display());
-    let flags = ["--service", "db:5432", "--check", &check, "--interval", "100ms", "--drain", "0s"];
+    let flags =
+        [&["--service", "db:5432", "--check", &check, "--drain", "0s"], FREQUENT_CHECK].concat();
     let script = "trap ': >stopping; sleep 2; exit 7' TERM; : >ready; sleep 600 & wait";
     let mut command = single_candidate(&agent, &dir, &flags, script);
     until("the check passes", || {

@@ -67,13 +67,17 @@ fn killed_process_is_explained_everywhere() {
 fn agent_names_the_member_that_detected_the_failure() {
     let loopback = Loopback::new();
     let [detector, mut victim] = agents(&loopback);
-    // Without lifelines, and with a long probe period, this agent hears of the crash before it can detect it.
     let spec = Spec::named("n3").bind(&loopback.at(3)).seeds(&[&loopback.at(1)]);
     let bystander = spec.args(&["--lifelines", "false", "--preset", "wan"]).start_ready();
     bystander.expect_view(&[&detector.name, &victim.name]);
     detector.expect_view(&[&victim.name, &bystander.name]);
 
+    // The bystander has no lifelines and sends no probes while it is frozen. So it hears of the
+    // crash before it can detect it.
+    bystander.freeze();
     victim.crash();
+    detector.expect("down", &victim.name);
+    bystander.thaw();
     bystander.expect("down", &victim.name);
 
     bystander.expect_log(&["reason=process_exited", &format!("reported_by={}", detector.name)]);

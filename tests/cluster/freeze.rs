@@ -15,13 +15,15 @@ fn frozen_node_stays_suspect_for_8_seconds() {
     let marks = cluster.marks();
     // Each member first learns that the host answers. If an answer is lost, it asks again after five seconds.
     whenever_until("nobody is down", secs(12), || cluster.is_unchanged_since(&marks));
+    // A busy machine may have caused a suspicion meanwhile.
+    let before_pause = cluster.marks();
     cluster[4].freeze();
-    cluster.expect_all("suspect", &sleeper, &marks);
+    cluster.expect_all("suspect", &sleeper, &before_pause);
     let members = cluster[1].run(&["members"]).expect_success();
     let is_suspect = |line: &str| line.starts_with(&sleeper) && line.contains("suspect");
     assert!(members.lines().any(is_suspect), "{members}");
     cluster[4].thaw();
-    cluster.expect_all("recovered", &sleeper, &marks);
+    cluster.expect_all("recovered", &sleeper, &before_pause);
     whenever_until("nobody is down", secs(3), || cluster.is_unchanged_since(&marks));
 
     // A slow machine can only make this take longer.

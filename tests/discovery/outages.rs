@@ -107,11 +107,12 @@ mod linux {
         }
         let loopback = Loopback::with_own_addresses();
         let (agents, api) = cluster(&loopback, &[]);
+        agents[0].expect_view(&[&agents[1].name, &agents[2].name]);
         agents[1].freeze();
         agents[2].freeze();
         until("both are down", || {
             assert_eq!(health(&api, "web?passing").len(), 2, "an instance was dropped");
-            agents[0].view().len() == 1
+            agents[0].view().is_empty()
         });
         assert_eq!(agents[0].status()["health"]["state"], "cut_off");
         assert_eq!(health(&api, "web?passing"), instances(true, true));

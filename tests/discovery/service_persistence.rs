@@ -148,6 +148,7 @@ fn first_record_after_a_restart_has_the_saved_results() {
     let api = Api::of(other.dir());
     put(&agent, "/v1/agent/service/register", &with_ttl("web", "critical"));
     for end in [Agent::crash, Agent::leave] {
+        other.expect_view(&[&agent.name]);
         end(&mut agent);
         until("it is gone", || other.view().is_empty());
         agent = Spec::named("n1")

@@ -36,12 +36,13 @@ pub(crate) fn run_with_pause(
             };
             // On macOS, a connection inherits the mode of its listener.
             client.set_nonblocking(false).expect("a socket");
+            let Some(request) = read_request(&client) else { continue };
+            if let Some(fault) = fault.take_if(|_| request.contains(marker)) {
+                fault();
+            }
+            // Connect only now, because the agent closes a connection whose request is late.
             let server = UnixStream::connect(agent.dir().join(&socket)).expect("it runs");
-            forward(&client, &server, |request| {
-                if let Some(fault) = fault.take_if(|_| request.contains(marker)) {
-                    fault();
-                }
-            });
+            forward(&request, &client, &server);
         }
         command.join().expect("the command ends")
     });
@@ -49,17 +50,30 @@ pub(crate) fn run_with_pause(
     run
 }
 
-/// Forwards one connection until the client closes it. `inspect` sees the request so far before the server does.
-fn forward(mut client: &UnixStream, mut server: &UnixStream, mut inspect: impl FnMut(&str)) {
+/// Reads an HTTP request with its body. Returns none if the client closes the connection first.
+fn read_request(mut client: &UnixStream) -> Option<String> {
+    let mut request = String::new();
+    let mut buffer = [0; 4096];
+    while !is_complete(&request) {
+        let len = client.read(&mut buffer).ok().filter(|len| *len > 0)?;
+        request += &String::from_utf8_lossy(&buffer[..len]);
+    }
+    Some(request)
+}
+
+fn is_complete(request: &str) -> bool {
+    let Some((head, body)) = request.split_once("\r\n\r\n") else { return false };
+    let head = head.to_ascii_lowercase();
+    let length = head.lines().find_map(|line| line.strip_prefix("content-length: "));
+    body.len() >= length.map_or(0, |length| length.parse().expect("a number"))
+}
+
+/// Sends a request to the server, and forwards the connection until the client closes it.
+fn forward(request: &str, mut client: &UnixStream, mut server: &UnixStream) {
+    server.write_all(request.as_bytes()).expect("the agent reads");
     let mut answers = server.try_clone().expect("a second handle");
     let mut to_client = client.try_clone().expect("a second handle");
     thread::spawn(move || io::copy(&mut answers, &mut to_client));
-    let mut request = String::new();
-    let mut buffer = [0; 4096];
-    while let Ok(len @ 1..) = client.read(&mut buffer) {
-        request += &String::from_utf8_lossy(&buffer[..len]);
-        inspect(&request);
-        server.write_all(&buffer[..len]).expect("the agent reads");
-    }
+    _ = io::copy(&mut client, &mut server);
     _ = server.shutdown(Shutdown::Both);
 }

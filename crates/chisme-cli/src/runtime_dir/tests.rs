@@ -2,10 +2,11 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::os::unix::net::UnixListener;
 use std::path::Path;
+use std::time::Duration;
 
 use chisme::NodeName;
 
-use super::claim::{Claim, MAX_SOCKET_PATH};
+use super::claim::{Claim, MAX_SOCKET_PATH, is_listening};
 use super::directory::RuntimeDir;
 use super::no_agent_hint::agent_elsewhere;
 use super::node_file::NodeFile;
@@ -110,6 +111,10 @@ fn files_of_dead_agent_are_removed() {
     claim.publish(node("n1@a", 1 << 30)).expect("written");
     assert_eq!(dir.nodes().len(), 1, "its socket answers although its pid does not exist");
     drop(listener);
+    // A process that another test is starting holds a copy of the socket until its `exec`.
+    while is_listening(&claim.socket) {
+        std::thread::park_timeout(Duration::from_millis(10));
+    }
     std::mem::forget(claim);
     assert!(dir.nodes().is_empty());
     assert_eq!(fs::read_dir(&dir.path).expect("there").count(), 0);
