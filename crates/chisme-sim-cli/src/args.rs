@@ -206,7 +206,7 @@ pub(crate) struct SwarmArgs {
 }
 
 fn time(text: &str) -> Result<Duration, String> {
-    chisme_view::json::parse_duration(text)
+    chisme_terminal::parse_duration(text)
         .map_err(|error| format!("{error}; expected a duration such as 10m or 1h 30m"))
 }
 

@@ -250,7 +250,7 @@ fn time(span: Duration) -> String {
 pub(crate) fn span<'de, D: Deserializer<'de>, T: From<Duration>>(from: D) -> Result<T, D::Error> {
     let text = String::deserialize(from)
         .map_err(|_| D::Error::custom("expected a duration as a string, such as \"5s\""))?;
-    let span = chisme_view::json::parse_duration(&text).map_err(|error| {
+    let span = chisme_terminal::parse_duration(&text).map_err(|error| {
         D::Error::custom(format!(
             "{text:?} is not a duration such as \"1m 30s\" or \"250ms\": {error}"
         ))

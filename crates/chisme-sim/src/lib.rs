@@ -15,9 +15,9 @@
 //! of scenario files: slow and small sockets, bad links, bridges, rolling restarts, wrong clocks,
 //! wrong DNS answers and attackers.
 //!
-//! State to read: [`snapshot_of`](Simulation::snapshot_of) and [`health_of`](Simulation::health_of)
-//! return what production returns. [`view_of`](Simulation::view_of), [`events_of`](Simulation::events_of),
-//! [`member`](Simulation::member) and [`counters`](Simulation::counters) give more detail.
+//! State to read: [`view_of`](Simulation::view_of), [`events_of`](Simulation::events_of),
+//! [`member`](Simulation::member), [`connectivity`](Simulation::connectivity) and
+//! [`counters`](Simulation::counters).
 //!
 //! Assertions: [`assert_view`](Simulation::assert_view),
 //! [`expect_view_within`](Simulation::expect_view_within),
@@ -90,7 +90,6 @@ pub mod report; // sums up the results of the lab
 
 pub use chisme_proto as proto;
 pub use chisme_proto::{DownCause, DownReason, Record, Service};
-pub use chisme_view::{Health, Instance, Member, Snapshot, select};
 pub use faults::FaultId;
 pub use lab::{
     Counts, HistoryPart, Judged, Live, Patience, Point, Progress, Results, Shrunk, Spread, Summary,

@@ -3,12 +3,14 @@
 //! # Map
 //!
 //! `output` writes to stdout and stderr and handles closed pipes, `table` renders aligned tables,
-//! and `usage` defines usage errors and exit statuses.
+//! `usage` defines usage errors and exit statuses, and `duration` parses durations.
 
+mod duration;
 mod output;
 mod table;
 mod usage;
 
+pub use duration::{DurationError, parse_duration};
 pub use output::{complain, out, out_if_read};
 pub use table::{
     Cell, Colour, Table, stderr_has_colours, stdout_has_colours, stdout_is_live, visible,

@@ -56,7 +56,7 @@ mod platform;
 
 // Layer 4: simulated hosts, and what the driver publishes and handles read.
 pub mod testing;
-mod view; // snapshots, events, status, message queues
+mod view; // members, snapshots, selection, events, status, message queues
 
 // Layer 5: reports for operators.
 mod telemetry; // logs, metrics
@@ -79,9 +79,6 @@ pub use chisme_proto::{
     Reachability, Received, Record, RecordError, Service, ServiceStatus, Session, Subject, Term,
     UnknownName,
 };
-#[cfg(feature = "serde")]
-pub use chisme_view::json;
-pub use chisme_view::{Health, Instance, Member, Snapshot, select};
 pub use cluster::builder::{Builder, StartError};
 pub use cluster::event_stream::Events;
 pub use cluster::handle::{Cluster, ConnectError, Stopped};
@@ -107,6 +104,13 @@ pub use system::signals::shutdown_signal;
 #[doc(hidden)]
 pub use system::thread::in_background;
 pub use view::event::{Event, StopReason};
+pub use view::health::Health;
+pub use view::instance::Instance;
+#[cfg(feature = "serde")]
+pub use view::json;
+pub use view::member::Member;
+pub use view::select;
+pub use view::snapshot::Snapshot;
 
 /// The README examples run as doc tests.
 #[cfg(doctest)]

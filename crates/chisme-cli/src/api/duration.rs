@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chisme::json::{DurationError, parse_duration};
+use chisme_terminal::{DurationError, parse_duration};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serializer};
 

@@ -281,7 +281,7 @@ fn collect(path: String, value: &Value, found: &mut Vec<String>) {
 }
 
 fn span(value: &Value) -> Option<Duration> {
-    chisme_view::json::parse_duration(value.as_str()?).ok()
+    chisme_terminal::parse_duration(value.as_str()?).ok()
 }
 
 #[cfg(test)]

@@ -7,7 +7,6 @@
 mod assertions;
 mod builder;
 mod random_seeds;
-mod service_view;
 mod state;
 
 use std::fmt::Display;

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chisme_proto::{
-    ContactReport, Counters, Event, Instant, MemberKeys, MemberView, NodeStatus, Received,
-    RequestId, Session, StopReason,
+    Connectivity, ContactReport, Counters, Event, Instant, MemberKeys, MemberView, NodeStatus,
+    Received, RequestId, Session, StopReason,
 };
 
 use super::Simulation;
@@ -74,6 +74,11 @@ impl Simulation {
     /// Returns the session of the running process.
     pub fn session(&self, label: &str) -> Session {
         self.process(label).node.session()
+    }
+
+    /// Returns the state of the running process, and whether it is ready.
+    pub fn connectivity(&self, label: &str) -> Connectivity {
+        self.process(label).node.reach()
     }
 
     /// Returns all members that a node stores, sorted by name hash.

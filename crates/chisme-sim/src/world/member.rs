@@ -3,7 +3,6 @@
 //! Both have the same inputs and outputs.
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use chisme_proto::{
     Connectivity, Input, Instant, MemberView, Node, NodeName, NodeStatus, Output, Session, Usage,
@@ -67,14 +66,6 @@ impl Member {
 
     pub(crate) fn member(&self, name: &NodeName) -> Option<MemberView> {
         either!(self, node => node.member(name))
-    }
-
-    /// Returns the round trip to a member. The baseline does not measure it.
-    pub(crate) fn rtt(&self, name: &NodeName) -> Option<Duration> {
-        match self {
-            Member::Chisme(node) => node.rtt(name),
-            _ => None,
-        }
     }
 
     /// Returns how well the node reaches others. The baseline does not know.

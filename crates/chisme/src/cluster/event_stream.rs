@@ -4,7 +4,6 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{self, Poll};
 
-use chisme_view::Snapshot;
 use futures_core::Stream;
 use tokio::sync::broadcast;
 use tokio::sync::broadcast::error::RecvError;
@@ -13,7 +12,8 @@ use super::handle::Cluster;
 use super::stream_adapter::StreamAdapter;
 use crate::view::event::{Event, Versioned};
 use crate::view::latest;
-use crate::view::snapshot::Published;
+use crate::view::published::Published;
+use crate::view::snapshot::Snapshot;
 
 impl Cluster {
     /// Subscribes to membership events. The stream starts with an [`Event::Snapshot`] of the

@@ -10,7 +10,6 @@ use chisme_proto::{
     ClusterName, Connectivity, ContactReport, ContactResult, IpNet, MemberState, NameError,
     NodeName, NodeState, NotReady,
 };
-use chisme_view::{Health, Member, Snapshot};
 use tokio::sync::{Semaphore, broadcast, mpsc, oneshot};
 
 use crate::driver::{Release, Request};
@@ -19,8 +18,11 @@ use crate::seed::{ParseSeedError, Resolver, Seed, SeedError, Seeds, dns_sources}
 use crate::system::thread::NodeThread;
 use crate::view::clock::Clock;
 use crate::view::event::{StopReason, Versioned};
+use crate::view::health::Health;
 use crate::view::latest;
-use crate::view::snapshot::Published;
+use crate::view::member::Member;
+use crate::view::published::Published;
+use crate::view::snapshot::Snapshot;
 use crate::view::status::Status;
 use crate::view::subscriptions::Subscriptions;
 

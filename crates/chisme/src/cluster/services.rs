@@ -10,7 +10,7 @@ use rand::seq::SliceRandom;
 
 use crate::cluster::stream_adapter::StreamAdapter;
 use crate::view::latest;
-use crate::view::snapshot::Published;
+use crate::view::published::Published;
 use crate::{Cluster, Instance};
 
 /// Service discovery. When a member goes down or leaves, its services disappear too.
@@ -171,7 +171,7 @@ mod tests {
         let [mut me, mut suspect, b, c] = ["m@h", "a@h", "b@h", "c@h"].map(|n| instance(n, 1, "1"));
         me.member.is_local = true;
         suspect.member.state = chisme_proto::MemberState::Suspect;
-        let context = chisme_view::NodeContext::new(0);
+        let context = crate::view::context::NodeContext::new(0);
         for _ in 0..50 {
             let all = vec![suspect.clone(), b.clone(), c.clone(), me.clone()];
             let found = in_random_order(all, &mut *context.rng());

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use chisme_proto::{
     Command, DEFAULT_PORT, Identity, Input, Node, NodeName, PORT_SPAN, Session, is_allowed,
 };
-use chisme_view::NodeContext;
 use tokio::sync::{Semaphore, broadcast, mpsc, oneshot};
 use tracing::Instrument;
 
@@ -20,9 +19,10 @@ use crate::net::transport::{Addresses, Transport};
 use crate::platform::Platform;
 use crate::seed::{Seeds, dns_sources};
 use crate::view::clock::Clock;
+use crate::view::context::NodeContext;
 use crate::view::event::EVENT_CAPACITY;
 use crate::view::latest;
-use crate::view::snapshot::Published;
+use crate::view::published::Published;
 use crate::view::subscriptions::{Deliverer, Subscriptions};
 
 /// The maximum number of requests that wait for the driver.

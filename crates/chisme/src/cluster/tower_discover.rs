@@ -107,7 +107,7 @@ mod tests {
 
     use super::*;
     use crate::view::latest;
-    use crate::view::snapshot::Published;
+    use crate::view::published::Published;
     use crate::{Member, Snapshot};
 
     /// Returns the view of a node in which `a` and `b` offer a service, and have these states.

@@ -3,9 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chisme_view::Snapshot;
-
 use super::handle::{Cluster, Stopped};
+use crate::view::snapshot::Snapshot;
 
 /// An error from [`Cluster::wait_for_members`] or [`Cluster::wait_for_services`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use chisme_proto::{Event as NodeEvent, MemberState};
-use chisme_view::Snapshot;
 use tokio::sync::broadcast;
 
 use super::Driver;
 use crate::view::clock::Clock;
 use crate::view::event::{StopReason, Versioned};
 use crate::view::latest;
-use crate::view::snapshot::Published;
+use crate::view::published::Published;
+use crate::view::snapshot::Snapshot;
 use crate::view::subscriptions::Deliverer;
 
 /// The channels from the task to its handles.

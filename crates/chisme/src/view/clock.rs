@@ -5,9 +5,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
 use chisme_proto::{Event as NodeEvent, Instant, MemberView};
-use chisme_view::{Member, NodeContext};
 
+use super::context::NodeContext;
 use super::event::Event;
+use super::member::Member;
 use crate::platform::Platform;
 
 /// Converts the time of the state machine, which starts with the driver, to the time of day.

@@ -5,7 +5,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use chisme_proto::{NodeName, Record, Refusal, Rejection};
-use chisme_view::{Member, Snapshot};
+
+use super::member::Member;
+use super::snapshot::Snapshot;
 
 /// The maximum number of events that wait for the slowest reader. A reader that exceeds it gets
 /// [`Event::Lagged`].

@@ -1,8 +1,17 @@
-//! The node's view of the cluster, as the driver publishes it to the handles.
+//! The node's view of the cluster: the types that a service sees, and the channels on which the
+//! driver publishes them.
 
 pub(crate) mod clock;
+pub(crate) mod context;
 pub(crate) mod event;
+pub(crate) mod health;
+pub(crate) mod instance;
+#[cfg(feature = "serde")]
+pub mod json;
 pub(crate) mod latest;
+pub(crate) mod member;
+pub(crate) mod published;
+pub mod select;
 pub(crate) mod snapshot;
 pub(crate) mod status;
 pub(crate) mod subscriptions;

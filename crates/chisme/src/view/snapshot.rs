@@ -1,89 +1,224 @@
-//! The snapshot of all members that handles read, and how events update it.
+//! A point-in-time view of the cluster's members.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
 
-use chisme_proto::{Connectivity, Event as NodeEvent, MemberState, Node, NodeName, Record};
-use chisme_view::Snapshot;
+use chisme_proto::{MemberState, NodeName};
 
-use super::clock::Clock;
-use super::event::StopReason;
+use super::instance::Instance;
+use super::member::Member;
+use super::select;
 
-/// A snapshot and its version, which grows with every change. A reader skips the events that the snapshot already
-/// contains.
-#[derive(Clone, Debug)]
-pub(crate) struct Published {
-    pub(crate) version: u64,
-    pub(crate) snapshot: Arc<Snapshot>,
-    pub(crate) reach: Connectivity,
-    /// Why the node has stopped. None while it runs or leaves.
-    pub(crate) stopped: Option<StopReason>,
+/// A point-in-time view of the cluster's members. Applications receive it in an `Arc`, so it is
+/// immutable for them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Snapshot {
+    members: Vec<Member>,
+    departed: Vec<Member>,
+    /// This node. It is in one of the two lists, too.
+    local: Member,
 }
 
-impl Published {
-    /// Returns all that the node knows now.
-    pub(crate) fn of(node: &Node, clock: &Clock, version: u64) -> Self {
-        let others = node.members().into_iter().map(|view| clock.member(view));
-        let snapshot = Arc::new(Snapshot::new(clock.member(node.local()), others));
-        Self { version, snapshot, reach: node.reach(), stopped: None }
-    }
-
-    /// Returns whether the node runs, and has not begun to leave.
-    pub(crate) fn is_member(&self) -> bool {
-        self.snapshot.local().state.is_up()
-    }
-
-    /// Takes the node out of its own view, as its peers do. So it owns no keys and leads no job any more.
-    pub(crate) fn withdraw(&mut self, state: MemberState, clock: &Clock) {
-        if !self.is_member() {
-            return;
-        }
-        let mut local = self.snapshot.local().clone();
-        local.state = state;
-        local.since = clock.time_of_day(clock.now());
-        local.record = Record::nothing();
-        Arc::make_mut(&mut self.snapshot).set(local);
-    }
-
-    /// Adds what the node knows now of the members in these events, and of itself. The caller sets the version.
-    pub(crate) fn update(&mut self, node: &Node, clock: &Clock, events: &[NodeEvent]) {
-        self.reach = node.reach();
-        let is_member = self.is_member();
-        // It is copied only if somebody still has the last one.
-        let snapshot = Arc::make_mut(&mut self.snapshot);
-        if is_member {
-            snapshot.set(clock.member(node.local()));
-        }
-        for name in events.iter().filter_map(changed_member) {
-            match node.member(name) {
-                Some(view) => snapshot.set(clock.member(view)),
-                // It was down or has left, and is forgotten already.
-                None => snapshot.remove(name),
+impl Snapshot {
+    /// Creates a snapshot from this node and the other known members.
+    pub fn new(local: Member, others: impl IntoIterator<Item = Member>) -> Self {
+        let local = Member { is_local: true, ..local };
+        let mut all = vec![local.clone()];
+        for other in others {
+            if other.name != local.name {
+                all.push(Member { is_local: false, ..other });
             }
         }
-        let mut forgotten = Vec::new();
-        for member in snapshot.departed() {
-            if !member.is_local && node.member(&member.name).is_none() {
-                forgotten.push(member.name.clone());
+        all.sort_by(|a, b| a.name.cmp(&b.name));
+        let (members, departed) = all.into_iter().partition(|member| member.state.is_up());
+        Self { members, departed, local }
+    }
+
+    /// Adds a member, or replaces the member of the same name.
+    pub(crate) fn set(&mut self, member: Member) {
+        let member = Member { is_local: member.name == self.local.name, ..member };
+        if member.is_local {
+            self.local = member.clone();
+        }
+        let (list, other_list) = if member.state.is_up() {
+            (&mut self.members, &mut self.departed)
+        } else {
+            (&mut self.departed, &mut self.members)
+        };
+        remove(other_list, &member.name);
+        match find(list, &member.name) {
+            Ok(place) => list[place] = member,
+            Err(place) => list.insert(place, member),
+        }
+    }
+
+    /// Lists down members among the [`members`](Self::members), with these records. Used by the
+    /// agent's catalog.
+    #[doc(hidden)]
+    pub fn keep_listed(&mut self, down: Vec<Member>) {
+        self.members.extend(down);
+        self.members.sort_by(|a, b| a.name.cmp(&b.name));
+        self.departed.retain(|member| find(&self.members, &member.name).is_err());
+    }
+
+    /// Removes a peer that the node has forgotten.
+    pub(crate) fn remove(&mut self, name: &NodeName) {
+        if *name != self.local.name {
+            remove(&mut self.members, name);
+            remove(&mut self.departed, name);
+        }
+    }
+
+    /// Returns this node. Once it has begun to leave or has stopped, it is not up, and has no tags or services.
+    pub fn local(&self) -> &Member {
+        &self.local
+    }
+
+    /// Returns the members that are up (alive or suspect), sorted by name. This node is one of them while it runs.
+    pub fn members(&self) -> &[Member] {
+        &self.members
+    }
+
+    /// Returns the members that are up, without this node.
+    pub fn others(&self) -> impl Iterator<Item = &Member> {
+        self.members.iter().filter(|member| !member.is_local)
+    }
+
+    /// Returns the members that are down or have left, sorted by name. The node forgets them after some time.
+    /// This node is among them once it has begun to leave or has stopped.
+    pub fn departed(&self) -> &[Member] {
+        &self.departed
+    }
+
+    /// Returns the member of this name, if it is up.
+    pub fn member(&self, name: &NodeName) -> Option<&Member> {
+        let at = find(&self.members, name).ok()?;
+        self.members.get(at)
+    }
+
+    /// Returns the number of members that are up (alive or suspect), including this node while it
+    /// runs.
+    pub fn live(&self) -> usize {
+        self.members.len()
+    }
+
+    /// Returns the number of members that are up and not suspect, including this node while it
+    /// runs.
+    pub fn alive(&self) -> usize {
+        self.members.iter().filter(|member| member.state == MemberState::Alive).count()
+    }
+
+    /// Returns the member whose process started first. Nodes that see the same members agree on the
+    /// result. A suspect member counts until it is down.
+    ///
+    /// This is not leader election: during a partition, each side has its own oldest member. Use
+    /// [`Cluster::lead`](crate::Cluster::lead) to elect a leader. For the oldest instance of a
+    /// service, pass its [`instances`](Self::instances) to [`select::oldest`].
+    ///
+    /// Returns `None` if this node has stopped and no other member was up.
+    pub fn oldest(&self) -> Option<&Member> {
+        select::oldest(&self.members)
+    }
+
+    /// Returns the running instances of a service on members that are up. The local instance comes
+    /// first, then the others by name. Instances [in doubt](Instance::is_in_doubt) come last.
+    pub fn instances(&self, service: &str) -> Vec<Instance> {
+        let mut instances = Vec::new();
+        for member in std::iter::once(self.local()).chain(self.others()) {
+            for offered in member.record.services.values() {
+                if offered.name == service && offered.status.accepts_requests() {
+                    instances.push(Instance { member: member.clone(), service: offered.clone() });
+                }
             }
         }
-        for name in &forgotten {
-            snapshot.remove(name);
+        instances.sort_by_key(Instance::is_in_doubt);
+        instances
+    }
+
+    /// Returns all services of members that are up, in any status. The instance on this node comes
+    /// first, then the others by name.
+    pub fn services(&self) -> BTreeMap<String, Vec<Instance>> {
+        let mut services: BTreeMap<String, Vec<Instance>> = BTreeMap::new();
+        for member in std::iter::once(self.local()).chain(self.others()) {
+            for service in member.record.services.values() {
+                let instance = Instance { member: member.clone(), service: service.clone() };
+                services.entry(service.name.clone()).or_default().push(instance);
+            }
         }
+        services
     }
 }
 
-/// Returns the other member that an event changes in the snapshot.
-const fn changed_member(event: &NodeEvent) -> Option<&NodeName> {
-    match event {
-        NodeEvent::Up(view)
-        | NodeEvent::Suspect(view)
-        | NodeEvent::Busy(view)
-        | NodeEvent::Recovered(view)
-        | NodeEvent::Unreachable(view)
-        | NodeEvent::Reachable(view)
-        | NodeEvent::Down(view)
-        | NodeEvent::Left(view)
-        | NodeEvent::Updated(view) => Some(&view.name),
-        _ => None,
+/// Returns the place of a member in a list that is sorted by name, or the place where it belongs.
+fn find(members: &[Member], name: &NodeName) -> Result<usize, usize> {
+    members.binary_search_by(|member| member.name.cmp(name))
+}
+
+fn remove(members: &mut Vec<Member>, name: &NodeName) {
+    if let Ok(place) = find(members, name) {
+        members.remove(place);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chisme_proto::{Record, Service};
+
+    use super::*;
+
+    #[test]
+    fn oldest_is_the_same_for_all() {
+        let all =
+            [("a@h", 30), ("b@h", 10), ("c@h", 20)].map(|(name, at)| Member::started(name, at));
+        for me in &all {
+            let others = all.iter().filter(|member| member.name != me.name).cloned();
+            let snapshot = Snapshot::new(me.clone(), others);
+            assert_eq!(
+                (snapshot.oldest().map(|one| one.name.local()), snapshot.live()),
+                (Some("b"), 3)
+            );
+            assert_eq!(snapshot.local().name, me.name);
+            assert_eq!(snapshot.others().count(), 2);
+        }
+    }
+
+    #[test]
+    fn instances_on_suspected_members_come_last() {
+        let [me, mut suspect, other] = ["b@h", "a@h", "c@h"].map(|name| {
+            let mut member = Member::started(name, 1);
+            member.record = Record::default().with_service(Service::new("billing", 80)).into();
+            member
+        });
+        suspect.state = MemberState::Suspect;
+        let found = Snapshot::new(me, [suspect, other]).instances("billing");
+        let names: Vec<&str> = found.iter().map(|instance| instance.member.name.local()).collect();
+        assert_eq!(names, ["b", "c", "a"]);
+    }
+
+    #[test]
+    fn changed_snapshot_equals_a_new_one() {
+        let mut all = ["a@h", "c@h", "b@h", "d@h"].map(|name| Member::started(name, 1));
+        let mut changed = Snapshot::new(all[1].clone(), []);
+        for step in 0..20 {
+            let one = &mut all[step % 4];
+            one.state = [MemberState::Alive, MemberState::Down, MemberState::Suspect][step % 3];
+            changed.set(one.clone());
+        }
+        let [a, me, b, d] = all;
+        assert_eq!(changed, Snapshot::new(me.clone(), [a.clone(), b, d.clone()]));
+        changed.remove(&me.name);
+        changed.remove(&NodeName::parse("b@h").expect("a name"));
+        assert_eq!(changed, Snapshot::new(me, [a, d]));
+    }
+
+    #[test]
+    fn suspected_members_are_live_but_not_alive() {
+        let [me, mut suspect, mut down] =
+            ["a@h", "b@h", "c@h"].map(|name| Member::started(name, 1));
+        suspect.state = MemberState::Suspect;
+        down.state = MemberState::Down;
+        let snapshot = Snapshot::new(me, [down, suspect.clone()]);
+        assert_eq!((snapshot.live(), snapshot.alive(), snapshot.departed().len()), (2, 1, 1));
+        assert_eq!(snapshot.member(&suspect.name), Some(&suspect));
+        assert_eq!(snapshot.member(&snapshot.departed()[0].name), None);
     }
 }

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use chisme::json::parse_duration;
 use chisme::seed::{ParseSeedError, Seed};
 use chisme::{IpNet, Record, RecordError, Service};
 use chisme_proto::VersionRange;
 use chisme_terminal::UsageError;
+use chisme_terminal::parse_duration;
 
 use crate::config::dns_domain::Domain;
 

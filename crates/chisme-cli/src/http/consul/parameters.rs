@@ -6,8 +6,8 @@ use axum::extract::{FromRequestParts, Query};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
-use chisme::json::parse_duration;
 use chisme::{Member, ServiceStatus, Snapshot};
+use chisme_terminal::parse_duration;
 
 use crate::api::service_tags::has_tag;
 use crate::http::errors::problem;

@@ -23,7 +23,7 @@ fn publish(cluster: &mut Simulation, label: &str) -> Result<(), PublishError> {
 }
 
 fn state(cluster: &Simulation, label: &str) -> NodeState {
-    cluster.health_of(label).state
+    cluster.connectivity(label).state
 }
 
 #[test]

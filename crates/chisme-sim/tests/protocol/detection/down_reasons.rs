@@ -128,8 +128,8 @@ fn member_list_keeps_the_cause_of_the_event() {
         let causes = reported_causes(&mut cluster);
         cluster.run_for(secs(60));
         for (label, cause) in causes {
-            let snapshot = cluster.snapshot_of(&label);
-            assert_eq!(snapshot.departed()[0].down_cause, Some(cause), "{label}");
+            let member = cluster.member(&label, VICTIM).expect("it is remembered");
+            assert_eq!(member.down_cause, Some(cause), "{label}");
         }
     }
 }

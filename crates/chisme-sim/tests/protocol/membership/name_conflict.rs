@@ -161,7 +161,7 @@ fn duplicate_name_resolves_when_partition_heals() {
         cluster.leave("second");
         cluster.run_for(secs(1));
         cluster.expect_complete_within(secs(30));
-        assert_eq!(cluster.health_of("n1").state, NodeState::Joined);
+        assert_eq!(cluster.connectivity("n1").state, NodeState::Joined);
         cluster.run_for(secs(60));
         cluster.assert_complete();
     }
@@ -169,6 +169,6 @@ fn duplicate_name_resolves_when_partition_heals() {
 
 /// Returns whether a node runs like a newcomer that was refused.
 fn has_given_way(cluster: &Simulation, label: &str) -> bool {
-    let health = cluster.health_of(label);
+    let health = cluster.connectivity(label);
     health.state == NodeState::Joining && health.is_refused && cluster.up_view(label).is_empty()
 }

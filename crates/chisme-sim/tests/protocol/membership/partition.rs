@@ -317,14 +317,16 @@ fn one_way_partition_of_halves_heals() {
 fn only_isolated_node_believes_that_it_is_cut_off() {
     for seed in few_seeds(20, 100) {
         let mut cluster = formed(3 + seed as usize % 3, seed);
-        assert_eq!(cluster.health_of("n2").state, NodeState::Joined);
+        assert_eq!(cluster.connectivity("n2").state, NodeState::Joined);
         cluster.isolate("n2");
-        cluster
-            .expect_within(secs(4), "it knows", |c| c.health_of("n2").state == NodeState::CutOff);
+        cluster.expect_within(secs(4), "it knows", |c| {
+            c.connectivity("n2").state == NodeState::CutOff
+        });
         cluster.run_for(secs(20));
         cluster.heal();
-        cluster
-            .expect_within(secs(5), "it knows", |c| c.health_of("n2").state == NodeState::Joined);
+        cluster.expect_within(secs(5), "it knows", |c| {
+            c.connectivity("n2").state == NodeState::Joined
+        });
         for other in cluster.running().iter().filter(|label| *label != "n2") {
             let events = cluster.events_of(other);
             let is_cut_off = events.iter().any(|(_, event)| matches!(event, Event::CutOff));

@@ -101,7 +101,9 @@ fn views_converge_after_random_faults() {
         chaos.cluster.expect_complete_within(secs(120));
         // A suspicion that is refuted later is a change, too.
         chaos.cluster.expect_within(secs(10), "nobody is suspected", |cluster| {
-            cluster.running().iter().all(|label| cluster.health_of(label).suspected == 0)
+            let mut members =
+                cluster.running().into_iter().flat_map(|label| cluster.members(&label));
+            members.all(|member| member.state != chisme_sim::proto::MemberState::Suspect)
         });
         let since = chaos.cluster.now();
         chaos.cluster.run_for(secs(120));

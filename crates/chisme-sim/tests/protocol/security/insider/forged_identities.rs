@@ -140,9 +140,9 @@ fn node_gives_way_after_ten_second_name_claim() {
         let (mut cluster, forgers) = cluster_with_forgers(seed);
         let mut impostor = Impostor::claim(&mut cluster, forgers, &["n0".to_owned()]);
         impostor.answer_for(&mut cluster, millis(9_900));
-        assert_eq!(cluster.health_of("n0").state, NodeState::Joined);
+        assert_eq!(cluster.connectivity("n0").state, NodeState::Joined);
         impostor.answer_for(&mut cluster, secs(1));
-        assert_eq!(cluster.health_of("n0").state, NodeState::Joining);
+        assert_eq!(cluster.connectivity("n0").state, NodeState::Joining);
         cluster.expect_complete_within(secs(30));
     }
 }

@@ -4,7 +4,6 @@
 //! types, in any serde format. Later versions may add fields.
 
 mod down_cause;
-mod duration;
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -15,9 +14,7 @@ use chisme_proto::{Endpoints, MemberState, NodeName, Reachability, Record, Recor
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 pub use self::down_cause::DownCause;
-#[doc(hidden)]
-pub use self::duration::{DurationError, parse_duration};
-use crate::NodeContext;
+use super::context::NodeContext;
 
 /// A cluster member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

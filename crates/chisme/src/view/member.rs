@@ -8,7 +8,7 @@ use chisme_proto::{
     DownCause, Endpoints, MemberState, MemberView, NodeName, Reachability, Record, Service, Session,
 };
 
-use crate::NodeContext;
+use super::context::NodeContext;
 
 /// One member, as this node sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,8 +47,7 @@ pub struct Member {
 
 impl Member {
     /// Returns a member as a node sees it. `since` is the time of [`MemberView::since`].
-    #[doc(hidden)]
-    pub fn new(view: MemberView, since: SystemTime, context: &NodeContext) -> Self {
+    pub(crate) fn new(view: MemberView, since: SystemTime, context: &NodeContext) -> Self {
         Self {
             name: view.name,
             state: view.state,
@@ -72,7 +71,6 @@ impl Member {
     /// You can modify its fields, for example to add a service:
     ///
     /// ```
-    /// # use chisme_view as chisme;
     /// use chisme::{Endpoints, Member, Record, Service, Snapshot};
     ///
     /// let [me, mut other] = ["n1@host", "n2@host"].map(|name| Member::started(name, 1));

@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use chisme_proto::Service;
 
-use crate::Member;
+use super::member::Member;
 
 /// An instance of a service, running on one member.
 #[derive(Clone, Debug)]

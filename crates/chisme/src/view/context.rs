@@ -16,7 +16,7 @@ use rand::rngs::Xoshiro256PlusPlus;
 /// Each node has its own context, so a simulated node makes the same choices in each run. Clones
 /// share the state.
 #[derive(Clone)]
-pub struct NodeContext(Arc<Shared>);
+pub(crate) struct NodeContext(Arc<Shared>);
 
 struct Shared {
     /// The last known round-trip time to each member that is up.
@@ -28,18 +28,18 @@ struct Shared {
 impl NodeContext {
     /// Creates a context without round-trip times, and seeds its random number generator with
     /// `rng_seed`.
-    pub fn new(rng_seed: u64) -> Self {
+    pub(crate) fn new(rng_seed: u64) -> Self {
         let rng = Mutex::new(Xoshiro256PlusPlus::seed_from_u64(rng_seed));
         Self(Arc::new(Shared { rtts: Mutex::default(), rng }))
     }
 
     /// Sets the round-trip time to a member.
-    pub fn set_rtt(&self, member: Session, rtt: Duration) {
+    pub(crate) fn set_rtt(&self, member: Session, rtt: Duration) {
         lock(&self.0.rtts).insert(member, rtt);
     }
 
     /// Removes the round-trip time to a member.
-    pub fn forget_rtt(&self, member: Session) {
+    pub(crate) fn forget_rtt(&self, member: Session) {
         lock(&self.0.rtts).remove(&member);
     }
 
@@ -48,7 +48,7 @@ impl NodeContext {
     }
 
     /// Returns the random number generator of the node.
-    pub fn rng(&self) -> MutexGuard<'_, Xoshiro256PlusPlus> {
+    pub(crate) fn rng(&self) -> MutexGuard<'_, Xoshiro256PlusPlus> {
         lock(&self.0.rng)
     }
 }

@@ -15,7 +15,8 @@ use std::cmp::Reverse;
 use chisme_proto::{NodeName, Service};
 use rand::RngExt;
 
-use crate::{Instance, Member};
+use super::instance::Instance;
+use super::member::Member;
 
 /// A member or instance that can own keys or receive requests.
 pub trait Candidate {
@@ -130,7 +131,6 @@ pub fn owner<C: Candidate>(candidates: &[C], key: impl AsRef<[u8]>) -> Option<&C
 /// weights have no effect.
 ///
 /// ```
-/// # use chisme_view as chisme;
 /// use chisme::{Member, select};
 ///
 /// let members = ["n1@h", "n2@h", "n3@h"].map(|name| Member::started(name, 1));

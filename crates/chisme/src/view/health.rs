@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use chisme_proto::{Connectivity, Instant, MemberState, NodeState};
 
-use crate::Snapshot;
+use super::snapshot::Snapshot;
 
 /// A node's own assessment of its connectivity to the cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -33,8 +33,7 @@ pub struct Health {
 
 impl Health {
     /// Returns the health of a node at the time `now` of [`Connectivity::last_heard`].
-    #[doc(hidden)]
-    pub fn new(snapshot: &Snapshot, reach: Connectivity, now: Instant) -> Self {
+    pub(crate) fn new(snapshot: &Snapshot, reach: Connectivity, now: Instant) -> Self {
         let departed = snapshot.departed().iter();
         Self {
             last_heard: reach.last_heard.map(|at| now.saturating_since(at)),
