@@ -18,6 +18,7 @@ pub const BUILT_IN: &[(&str, &str)] = scenarios![
     "crashes/port-unreachable",
     "crashes/power-failure",
     "crashes/zone-loss",
+    "data/large-hosts",
     "data/messages",
     "data/records",
     "data/records-change",

@@ -182,9 +182,9 @@ fn sighup_applies_only_changes_of_file() {
             && names(&row) == ["mail", "search"]
     });
 
-    // Tags and services share the limit of 16 KiB. Only the result of the whole reload must be
+    // Tags and services share the limit of 64 KiB. Only the result of the whole reload must be
     // within it.
-    let long = "x".repeat(4_000);
+    let long = "x".repeat(16_000);
     let four = |what: &str| (1..=4).map(|n| format!("{what}{n} = '{long}'\n")).collect::<String>();
     write(&format!("[tags]\nzone = 'b'\n{}", four("t")));
     pair.agents[0].signal(Signal::HUP);
@@ -200,7 +200,7 @@ fn sighup_applies_only_changes_of_file() {
         row["tags"].get("t1").is_none() && row["services"][1]["metadata"]["m4"] == long.as_str()
     });
 
-    write(&format!("[tags]\nzone = 'c'\nlong = '{}'\n", "x".repeat(20_000)));
+    write(&format!("[tags]\nzone = 'c'\nlong = '{}'\n", "x".repeat(70_000)));
     pair.agents[0].signal(Signal::HUP);
     pair.agents[0].expect_log(&["SIGHUP: reload failed", "tags"]);
     assert_eq!(pair.seen()["tags"]["zone"], "b");

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# How long until all agents know a tag that was changed on one of them, and a record of 16 KiB.
+# How long until all agents know a tag that was changed on one of them, and a record of 64 KiB.
 # records.sh [NODES [CHANGES]], by default 128 and 20. The time counts from before the command that changes it.
 # LOSS=10: ten datagrams in a hundred are lost, in a network namespace of its own (root, ip and nft).
 . "$(dirname "$0")/lib.sh"
@@ -36,7 +36,7 @@ percentile() { sort -n | awk -v p="$1" '{ v[NR] = $1 } END { i = int((NR * p + 9
 times=$(for ((k = 1; k <= changes; k++)); do change $((k * n / changes)) 20 "zone=eu-$k"; sleep 1; done)
 report "a tag is known to $n agents, p50" "$(percentile 50 <<<"$times")" ms ""
 report "a tag is known to $n agents, p99" "$(percentile 99 <<<"$times")" ms "<= 1000 ms" "about 1 s"
-x=$(printf 'x%.0s' {1..4000})
+x=$(printf 'x%.0s' {1..16000})
 times=$(change 2 20 "a=$x" "b=$x" "c=$x" "d=$x")
-report "16 KiB are known to $n agents, p50" "$(percentile 50 <<<"$times")" ms ""
-report "16 KiB are known to $n agents, worst" "$(percentile 100 <<<"$times")" ms "<= 5000 ms" "memberlist panics above 512 B"
+report "64 KiB are known to $n agents, p50" "$(percentile 50 <<<"$times")" ms ""
+report "64 KiB are known to $n agents, worst" "$(percentile 100 <<<"$times")" ms "<= 5000 ms" "memberlist panics above 512 B"

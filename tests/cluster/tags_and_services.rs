@@ -9,9 +9,10 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use crate::harness::cli::{CHISME, chisme_json, start};
+use crate::harness::http::Api;
 use crate::harness::pair::Pair;
 use crate::harness::run::clean;
-use crate::harness::{Spec, chisme, until};
+use crate::harness::{Loopback, Spec, chisme, until};
 
 #[test]
 fn service_of_file_survives_the_program_that_offers_it() {
@@ -123,9 +124,9 @@ fn configuration_file_sets_tags_and_services() {
 }
 
 #[test]
-fn record_is_limited_to_16_kib() {
+fn record_is_limited_to_64_kib() {
     let pair = Pair::new(&[]);
-    let value = "x".repeat(4_000);
+    let value = "x".repeat(16_000);
     for key in ["a", "b", "c", "d"] {
         chisme(pair.dir(0), &["tags", "set", &format!("{key}={value}")]).expect_success();
     }
@@ -134,8 +135,73 @@ fn record_is_limited_to_16_kib() {
     });
     let run = chisme(pair.dir(0), &["tags", "set", &format!("e={value}")]);
     assert_eq!((run.status, run.stdout.as_str()), (Some(2), ""), "{run}");
-    assert!(run.stderr.contains("the record would have 200"), "{run}");
-    assert!(run.stderr.contains("may have 16384"), "{run}");
+    assert!(run.stderr.contains("the record would have 800"), "{run}");
+    assert!(run.stderr.contains("may have 65536"), "{run}");
+}
+
+#[test]
+fn host_offers_200_services_with_tags_for_traefik() {
+    let pair = Pair::new(&[]);
+    let api = Api::of(pair.dir(0));
+    for number in 1..=200 {
+        let name = format!("shop{number}");
+        let route = format!("traefik.http.routers.{name}");
+        let service = json!({
+            "ID": format!("_nomad-task-{number:036}-group-{name}-{name}-http"),
+            "Name": name,
+            "Address": "10.0.0.1",
+            "Port": 20_000 + number,
+            "Meta": { "external-source": "nomad" },
+            "Tags": [
+                "traefik.enable=true",
+                format!("{route}.rule=Host(`{name}.example.com`)"),
+                format!("{route}.entrypoints=websecure"),
+                format!("{route}.tls.certresolver=letsencrypt"),
+            ],
+        });
+        let answer = api.send("PUT", "/v1/agent/service/register", "", &service.to_string());
+        assert_eq!(answer.status, 200, "service {number}: {answer:?}");
+    }
+    until("the other agent has them all", || {
+        pair.seen()["services"].as_array().is_some_and(|services| services.len() == 200)
+    });
+}
+
+#[test]
+fn event_says_what_has_changed() {
+    let pair = Pair::new(&[]);
+    let events = start(pair.dir(1), &["events"]);
+    events.expect(&pair.agents[0].name);
+    chisme(pair.dir(0), &["services", "register", "billing", "--port", "80"]).expect_success();
+    events.expect("service billing registered: running");
+    chisme(pair.dir(0), &["services", "drain", "billing"]).expect_success();
+    events.expect("service billing: running -> draining");
+}
+
+#[test]
+fn records_beyond_the_memory_limit_are_reported() {
+    let loopback = Loopback::new();
+    let first = Spec::named("n1").no_seeds().bind(&loopback.at(1));
+    let first = first.args(&["--max-record-memory", "1"]).start_ready();
+    // Each of these records takes about 0.7 MiB of memory.
+    let config = tempfile::NamedTempFile::new().expect("made");
+    let services = (0..3_000).map(|number| format!("[[service]]\nname = 's{number}'\nport = 1\n"));
+    fs::write(config.path(), services.collect::<String>()).expect("written");
+    let mut others = Vec::new();
+    for host in 2..=4 {
+        let spec = Spec::named(&format!("n{host}")).seeds(&[&loopback.at(1)]);
+        let spec = spec.bind(&loopback.at(host));
+        let other = spec.args(&["--config", config.path().to_str().expect("text")]).start_ready();
+        first.expect("up", &other.name);
+        others.push(other);
+    }
+    let status = first.run(&["status"]).expect_success();
+    assert!(status.contains("--max-record-memory"), "{status}");
+    let members = first.run(&["members"]).expect_success();
+    assert!(members.contains("record unknown"), "{members}");
+    let api = Api::of(first.dir());
+    assert_eq!(api.get("/v1/instances/s1").status, 200);
+    assert_eq!(api.get("/v1/instances/other").status, 503);
 }
 
 #[test]

@@ -6,7 +6,6 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use super::cli::chisme_json;
-use super::wait::until_some;
 use super::{Agent, Loopback, Spec, chisme, until};
 
 /// Two agents that see each other, each with its own runtime directory.
@@ -32,6 +31,7 @@ impl Pair {
         let agents = [first, second.runtime_dir(dirs[1].path()).start_ready()];
         let pair = Self { dirs, agents, loopback };
         until("they see each other", || pair.agents.iter().all(|agent| agent.view().len() == 1));
+        until("the second has joined", || pair.agents[1].status()["health"]["state"] == "joined");
         pair
     }
 
@@ -48,11 +48,7 @@ impl Pair {
     }
 
     pub(crate) fn instances(&self, agent: usize) -> Vec<String> {
-        // Just after its join, an agent refuses to say that a service has no instances.
-        let run = until_some("the agent knows its cluster", || {
-            let run = chisme(self.dir(agent), &["instances", "billing", "--json"]);
-            (!run.stderr.contains("does not know all services")).then_some(run)
-        });
+        let run = chisme(self.dir(agent), &["instances", "billing", "--json"]);
         let rows: Value = serde_json::from_str(&run.stdout).expect("JSON");
         let rows = rows.as_array().expect("a list").clone();
         assert_eq!(run.status, Some(i32::from(rows.is_empty())), "{run}");

@@ -2,12 +2,12 @@
 """A small member of a chisme cluster (protocol version 1), written from protocol.md.
 
 It joins, answers all that a member has to answer, keeps a table of the members and
-probes them in a simple way. It reads records and messages, and requests those that it lacks.
-As soon as another member is up, it publishes the tags of --tag and the messages of --publish.
-It forwards no broadcast, and ignores name conflicts and IPv6. It sends to loopback addresses only.
+probes them in a simple way. It reads records, deltas and messages, and requests those that it lacks.
+Its record has the tags of --tag. As soon as another member is up, it publishes the messages of --publish.
+It forwards no broadcast, keeps no deltas, and ignores name conflicts and IPv6. It sends to loopback addresses only.
 
 Lines on stdout: `up NAME`, `down NAME`, `left NAME`, `refuted INCARNATION`,
-`record NAME TAGS SERVICES`, `message FROM 'TOPIC' 'TEXT'`, and `missed` if it skips messages,
+`delta NAME VERSION`, `record NAME TAGS SERVICES`, `message FROM 'TOPIC' 'TEXT'`, and `missed` if it skips messages,
 or if a member is down or comes back.
 """
 import argparse
@@ -40,7 +40,11 @@ TO, FROM = range(2)
 RELAYED = SWIM, PROBE, PROBE_ACK
 # Items of a Transfer, and kinds of content.
 NEW, REQUESTED, REQUEST, MESSAGE_ACK, CHECKPOINT, OFFER = range(6)
-RECORD, MESSAGE = range(2)
+RECORD, MESSAGE, DELTA = range(3)
+# Instructions of a delta.
+COPY, ADD = range(2)
+# Flags of a member.
+HAS_RECORD, ACCEPTS_LIFELINES = 1, 2
 
 ALIVE, SUSPECT, DOWN, FORGOTTEN, LEFT = range(5)
 NO_RESPONSE, PROCESS_EXITED, FROZEN, RESTARTED = range(4)  # why a member is down
@@ -52,7 +56,9 @@ WINDOW, MAX_JUMP = 1024, 2**20    # replay protection
 MAX_MEMBERS, MAX_HELLOS = 65536, 16384
 PROBE_PERIOD, SUSPICION, TICK = 1.0, 2.25, 0.2
 END = b"\xff" * 16                # "up to the end" in a Sync page
-FRAGMENT, MAX_CONTENT = 272, 16385
+FRAGMENT, MAX_BITMAP = 272, 35
+MAX_CONTENT = {RECORD: 75264, MESSAGE: 16385, DELTA: 75264}
+MAX_ANSWER = 64                   # fragments that this member requests at a time
 MAX_KEPT = 1024                   # whole messages, and as many incomplete contents
 MAX_REQUESTS = 16                 # for the messages of one sender in one tick
 REQUEST_TICKS, CONFIRM_TICKS = 15, 25
@@ -169,7 +175,7 @@ class Reader:
         return ipv4, ipv6
 
     def update(self):
-        member = Member(self.name(), self.endpoints(), self.u64(), self.number(16), self.byte())
+        member = Member(self.name(), self.endpoints(), self.u64(), self.number(16), self.byte(), self.byte())
         if member.status > LEFT or member.endpoints == (None, None):
             raise ValueError("bad update")
         if member.status == DOWN:
@@ -252,15 +258,21 @@ class Reader:
 
     def id(self):
         content_id = Id(self.hash(), self.u64(), self.number(32), self.number(62))
-        if content_id.kind > MESSAGE or not content_id.number:
+        if content_id.kind > DELTA or not content_id.number:
             raise ValueError("bad id")
         return content_id
 
     def fragment(self):
-        content_id, length, index, data = self.id(), self.number(16), self.byte(), self.take(self.number(16))
-        if length > MAX_CONTENT or not data or len(data) != min(FRAGMENT, length - index * FRAGMENT):
+        content_id, length, index, data = self.id(), self.number(32), self.number(16), self.take(self.number(16))
+        if length > MAX_CONTENT[content_id.kind] or not data or len(data) != min(FRAGMENT, length - index * FRAGMENT):
             raise ValueError("bad fragment")
         return content_id, length, index, data
+
+    def bitmap(self):
+        length = self.number(16)
+        if length > MAX_BITMAP:
+            raise ValueError("bad bitmap")
+        return int.from_bytes(self.take(length), "little")
 
     def item(self):
         """Returns the variant of an item of a Transfer, and its fields."""
@@ -268,7 +280,7 @@ class Reader:
         if variant in (NEW, REQUESTED):
             return variant, self.fragment()
         if variant == REQUEST:
-            return variant, (self.id(), self.number(64))
+            return variant, (self.id(), self.bitmap(), self.byte())
         if variant == MESSAGE_ACK:
             return variant, self.number(62)
         if variant == CHECKPOINT:
@@ -317,7 +329,7 @@ READ = {
 
 def read_sections(kind, data):
     """Returns the sender, the body and the digest of a datagram."""
-    read = {S_SENDER: lambda r: (r.name(), r.endpoints(), r.number(16)), S_DIGEST: lambda r: r.number(64)}
+    read = {S_SENDER: lambda r: (r.name(), r.endpoints(), r.number(16), r.byte()), S_DIGEST: lambda r: r.number(64)}
     if kind in READ:
         read[S_BODY] = READ[kind]
     found, reader = {}, Reader(data)
@@ -380,7 +392,7 @@ def short_digests(members, fineness, salt):
 
 
 class Id(namedtuple("Id", "hash session kind number")):
-    """Names a message, or one version of a record."""
+    """Names a message, one version of a record, or the delta that leads to that version."""
 
     def encode(self):
         return self.hash + u64(self.session) + varint(self.kind) + varint(self.number)
@@ -405,6 +417,7 @@ class Member:
     endpoints: tuple  # IPv4 and IPv6 address; either may be None
     session: int
     incarnation: int = 0
+    flags: int = 0
     status: int = ALIVE
     since: float = 0.0  # when it took this status here
     last: int = 0       # the number of its last message, if it has left
@@ -446,7 +459,7 @@ class Member:
     def row(self):
         """Encodes the row of a Sync page. This member sends no Down, which would need a reason."""
         update = (text(self.name) + endpoints(self.endpoints) + u64(self.session) + varint(self.incarnation)
-                  + bytes([self.status]))
+                  + bytes([self.flags | bool(self.published.version), self.status]))
         if self.status == LEFT:
             return update + varint(self.last) + bytes(2)
         return update + varint(self.published.version) + varint(self.published.checkpoint)
@@ -477,11 +490,30 @@ def fragment_count(length):
     return (length + FRAGMENT - 1) // FRAGMENT
 
 
+def apply_delta(old, delta):
+    reader, new = Reader(delta), b""
+    for _ in range(reader.number(64)):
+        instruction = reader.number(32)
+        if instruction == COPY:
+            source = Reader(old)
+            source.take(reader.number(32))
+            new += source.take(reader.number(32))
+        elif instruction == ADD:
+            new += reader.take(reader.number(32))
+        if instruction > ADD or len(new) > MAX_CONTENT[RECORD]:
+            raise ValueError("bad delta")
+    return new
+
+
 class Transfers:
     """Publishes, receives and requests records and messages."""
 
     def __init__(self, node, tags, messages):
-        self.node, self.tags, self.to_publish = node, tags, messages
+        self.node, self.to_publish = node, messages
+        if tags:
+            pairs = b"".join(text(key) + text(value) for key, value in sorted(tags.items()))
+            node.me.published.record, node.me.published.version = varint(len(tags)) + pairs + varint(0), 1
+            node.me.flags |= HAS_RECORD
         self.kept = OrderedDict()        # id -> content of a message
         self.incomplete = OrderedDict()  # id -> {index: bytes of the fragment}
         self.unconfirmed = {}            # number of a message of this member -> names of the members that have it
@@ -494,7 +526,7 @@ class Transfers:
             return
         if self.joined is None:
             self.joined = time.monotonic()
-            self.publish(others)
+            self.publish()
         self.repeat(others)
         for owner in self.node.members.values():
             self.request_missing(owner, others)
@@ -508,23 +540,15 @@ class Transfers:
     def send_fragment(self, member, variant, content_id, content, index):
         data = content[index * FRAGMENT:][:FRAGMENT]
         self.send(member, variant,
-                  content_id.encode() + varint(len(content)) + bytes([index]) + varint(len(data)) + data)
+                  content_id.encode() + varint(len(content)) + varint(index) + varint(len(data)) + data)
 
     def broadcast(self, members, content_id, content):
-        count = fragment_count(len(content))
         for member in members:
-            if count > 3 and content_id.kind == RECORD:
-                self.send(member, OFFER, content_id.encode())
-                continue
-            for index in range(count):
+            for index in range(fragment_count(len(content))):
                 self.send_fragment(member, NEW, content_id, content, index)
 
-    def publish(self, others):
+    def publish(self):
         me, own = self.node.me, self.node.me.published
-        if self.tags:
-            pairs = b"".join(text(key) + text(value) for key, value in sorted(self.tags.items()))
-            own.record, own.version = varint(len(self.tags)) + pairs + varint(0), 1
-            self.broadcast(others, me.id(RECORD, own.version), own.record)
         for topic, data in self.to_publish:
             own.last += 1
             remember(self.kept, me.id(MESSAGE, own.last), text(topic) + data.encode())
@@ -569,10 +593,10 @@ class Transfers:
             return None
         published = owner.published
         if owner is self.node.me:
-            if content_id.number > (published.version if content_id.kind == RECORD else published.last):
+            if content_id.number > (published.last if content_id.kind == MESSAGE else published.version):
                 self.node.change_session()  # protocol.md, Records and messages, rule 6
             return None
-        if content_id.kind == RECORD and content_id.number > published.offered:
+        if content_id.kind != MESSAGE and content_id.number > published.offered:
             published.offered, published.holder = content_id.number, peer.name
         if content_id.kind == MESSAGE and content_id.number > published.last:
             published.last, published.holder = content_id.number, peer.name
@@ -589,20 +613,20 @@ class Transfers:
             self.skip_to(owner, content_id.number + 1)
         published.checkpoint = max(published.checkpoint, content_id.number)
 
-    def on_request(self, peer, content_id, arrived):
+    def on_request(self, peer, content_id, arrived, limit):
         owner = self.node.by_id(content_id)
         content = self.kept.get(content_id, b"")
-        if owner and content_id.kind == RECORD and content_id.number <= owner.published.version:
-            if content_id.number < owner.published.version:
-                arrived = 0
-            content_id, content = owner.id(RECORD, owner.published.version), owner.published.record
-        for index in range(fragment_count(len(content))):
-            if not arrived >> index & 1:
-                self.send_fragment(peer, REQUESTED, content_id, content, index)
+        if owner and content_id.kind != MESSAGE and content_id.number <= owner.published.version:
+            latest = owner.id(RECORD, owner.published.version)
+            arrived = arrived if content_id == latest else 0
+            content_id, content = latest, owner.published.record
+        missing = [index for index in range(fragment_count(len(content))) if not arrived >> index & 1]
+        for index in missing[:limit]:
+            self.send_fragment(peer, REQUESTED, content_id, content, index)
 
     def on_offer(self, peer, content_id):
         owner = self.learn(peer, content_id)
-        if not owner or content_id.kind == RECORD and content_id.number <= owner.published.version:
+        if not owner or content_id.kind != MESSAGE and content_id.number <= owner.published.version:
             return
         if content_id not in self.kept:
             self.request(peer, content_id)
@@ -611,7 +635,7 @@ class Transfers:
 
     def on_fragment(self, peer, content_id, length, index, data):
         owner = self.learn(peer, content_id)
-        if not owner or content_id.kind == RECORD and content_id.number <= owner.published.version:
+        if not owner or content_id.kind != MESSAGE and content_id.number <= owner.published.version:
             return
         if content_id not in self.kept:
             fragments, count = self.incomplete.pop(content_id, {}), fragment_count(length)
@@ -625,7 +649,12 @@ class Transfers:
             self.send(peer, MESSAGE_ACK, varint(content_id.number))
 
     def on_content(self, owner, content_id, content):
-        if content_id.kind == RECORD:
+        if content_id.kind == DELTA:
+            # After a gap, this member requests the whole record.
+            if content_id.number == owner.published.version + 1:
+                print("delta", owner.name, content_id.number, flush=True)
+                self.on_content(owner, owner.id(RECORD, content_id.number), apply_delta(owner.published.record, content))
+        elif content_id.kind == RECORD:
             reader = Reader(content)
             print("record", owner.name, reader.tags(), reader.many(reader.service), flush=True)
             owner.published.record, owner.published.version = content, content_id.number
@@ -650,7 +679,8 @@ class Transfers:
 
     def request(self, member, content_id):
         arrived = sum(1 << index for index in self.incomplete.get(content_id, ()))
-        self.send(member, REQUEST, content_id.encode() + varint(arrived))
+        bitmap = arrived.to_bytes((arrived.bit_length() + 7) // 8, "little")
+        self.send(member, REQUEST, content_id.encode() + varint(len(bitmap)) + bitmap + bytes([MAX_ANSWER]))
 
     def request_missing(self, owner, others):
         """Asks the member that knew of the content, the owner and a random member in turn."""
@@ -721,7 +751,7 @@ class Node:
         if not address or not ipaddress.ip_address(address[0]).is_loopback or ":" in address[0]:
             return
         self.sent += 1
-        sender = text(self.me.name) + endpoints(self.me.endpoints) + varint(self.me.incarnation)
+        sender = text(self.me.name) + endpoints(self.me.endpoints) + varint(self.me.incarnation) + bytes([self.me.flags])
         data = (ENVELOPE.pack(1, kind, self.key_id, self.me.session, session, self.sent)
                 + section(S_SENDER, sender) + section(S_BODY, body))
         if kind in (HELLO, PROOF):
@@ -865,8 +895,8 @@ class Node:
             return self.log("rejected: not for us", kind)
         if kind > REFUSED and version != 1:
             return self.log("rejected: version")
-        (name, where, incarnation), body, digest = read_sections(kind, data[ENVELOPE.size:-TAG])
-        peer = Member(name, where if any(where) else (source, None), session, incarnation)
+        (name, where, incarnation, flags), body, digest = read_sections(kind, data[ENVELOPE.size:-TAG])
+        peer = Member(name, where if any(where) else (source, None), session, incarnation, flags)
 
         if kind == HELLO:
             # It names no receiver, so a copy is recognised by its tag.
@@ -1086,8 +1116,7 @@ class Node:
             for n in range(64 << fineness):
                 if ours[n * length:][:length] != theirs[n * length:][:length]:
                     buckets[n // 64] |= 1 << n % 64
-            if any(buckets):
-                self.send_pages(peer, source, buckets, b"", END, True, self.rows(buckets, b"", END))
+            self.send_pages(peer, source, buckets, b"", END, True, self.rows(buckets, b"", END))
         elif variant == PAGE:
             buckets, above, up_to, complete, more, rows = content
             for update, version, checkpoint in rows:

@@ -80,6 +80,11 @@ fn python_implementation_exchanges_records() {
         one.run(&["tags", "set", &format!("note={value}")]).expect_success();
         python.expect(&format!("record n1@chisme.test {{'note': '{value}'}}"));
     }
+
+    // Beside the long tag, a short one travels as a delta.
+    one.run(&["tags", "set", "zone=a"]).expect_success();
+    python.expect("delta n1@chisme.test");
+    python.expect(&format!("record n1@chisme.test {{'note': '{long}', 'zone': 'a'}}"));
 }
 
 #[test]

@@ -119,6 +119,11 @@ counters! {
     sync_limited,
     /// Versions of its record that this node published.
     records_published,
+    /// Times that a member's record was refused or dropped, because the records of all members took
+    /// too much memory.
+    records_over_limit,
+    /// Members that were reported without their record, because it did not arrive in time.
+    records_timed_out,
     /// Records and messages that were dropped: malformed, or not from a member.
     transfers_refused,
     /// Datagrams with requests for records and messages, or with answers, that a rate limit suppressed.

@@ -34,12 +34,15 @@ impl TokenBucket {
 
     /// Returns whether one more may pass, and counts it if so.
     pub(crate) fn allow(&mut self, now: Instant) -> bool {
+        self.allow_many(1, now)
+    }
+
+    /// Returns whether so many more may pass, and counts them if so.
+    pub(crate) fn allow_many(&mut self, count: u64, now: Instant) -> bool {
         self.fill(now);
-        let may = self.level >= UNITS_PER_TOKEN;
-        if may {
-            self.level -= UNITS_PER_TOKEN;
-        }
-        may
+        let Some(rest) = self.level.checked_sub(count * UNITS_PER_TOKEN) else { return false };
+        self.level = rest;
+        true
     }
 
     /// Returns whether the bucket is full again, so that it can be dropped.

@@ -5,8 +5,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::context::{Action, Context, Timer};
-use crate::wire::{ContentId, Item, Published, record_to_bytes};
+use crate::context::{Context, Timer};
+use crate::wire::{ContentId, Published, delta_between, record_to_bytes};
 use crate::{Instant, Participant, Record, RecordEdit, RecordError, Subject};
 
 /// How long a change waits for further ones, and the minimum time between two versions.
@@ -35,13 +35,6 @@ impl Metadata {
     /// Returns the version that others may know.
     pub(crate) fn published(&self) -> Option<&Published> {
         self.published.as_ref().map(|(published, _)| published)
-    }
-
-    /// The node begins a session, in which others have no record of it yet.
-    pub(crate) fn start(&self, cx: &mut Context<'_>) {
-        if !self.own.is_empty() || self.published.is_some() {
-            self.publish_soon(cx);
-        }
     }
 
     /// Changes the record. Returns whether it is another record now.
@@ -82,15 +75,21 @@ impl Metadata {
         cx.timers.set_earlier(Timer::Record, at);
     }
 
-    /// Broadcasts the record as its next version. Returns that version.
-    pub(crate) fn publish(&mut self, cx: &mut Context<'_>) -> u64 {
+    /// Makes the record its next version. Returns the content that brings it to other members: a
+    /// delta, or the whole record if that is not much longer.
+    pub(crate) fn publish(&mut self, cx: &mut Context<'_>) -> (ContentId, Vec<u8>) {
+        let origin = cx.local.origin();
         let version = cx.local.progress.version + 1;
         let encoded = record_to_bytes(&self.own);
-        let id = ContentId::record(cx.local.origin(), version);
-        cx.act(Action::BroadcastItems(Item::broadcast_of(id, &encoded)));
+        let delta = self.published().map(|old| delta_between(&old.encoded, &encoded));
+        let content = match delta {
+            Some(delta) if 2 * delta.len() < encoded.len() => {
+                (ContentId::delta(origin, version), delta)
+            }
+            _ => (ContentId::record(origin, version), encoded.clone()),
+        };
         cx.counters.records_published += 1;
-        let published = Published { version, record: self.own(), encoded: encoded.into() };
-        self.published = Some((published, cx.now));
-        version
+        self.published = Some((Published::new(version, self.own(), encoded), cx.now));
+        content
     }
 }

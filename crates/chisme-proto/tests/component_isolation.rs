@@ -6,7 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The module of each component. `join::leave` and `join::reconnect` are no part of `join`.
-const COMPONENTS: [&str; 18] = [
+const COMPONENTS: [&str; 19] = [
     "detector::lifelines",
     "detector::isolation",
     "detector::schedule",
@@ -14,6 +14,7 @@ const COMPONENTS: [&str; 18] = [
     "detector::verifier",
     "gossip::anti_entropy",
     "gossip::broadcast",
+    "gossip::record_history",
     "gossip::transfer",
     "join",
     "join::leave",

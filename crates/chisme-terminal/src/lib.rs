@@ -5,9 +5,12 @@
 //! `output` writes to stdout and stderr and handles closed pipes, `table` renders aligned tables,
 //! `usage` defines usage errors and exit statuses, and `duration` parses durations.
 
+// Layer 1: text in and out.
 mod duration;
 mod output;
 mod table;
+
+// Layer 2: errors, which are written to stderr.
 mod usage;
 
 pub use duration::{DurationError, parse_duration};

@@ -144,6 +144,8 @@ impl Candidate for Target {
 }
 
 /// Returns a channel to the running instances of a service. The connections are not encrypted.
+///
+/// As on any tonic channel, requests need a tokio runtime.
 pub fn channel(cluster: &Cluster, service: &str) -> ServiceChannel {
     channel_with(cluster, service, |addr| Endpoint::from_shared(format!("http://{addr}")))
 }

@@ -28,7 +28,8 @@
 //! # API overview
 //!
 //! - [`Builder`] configures and starts a node. [`Cluster`] is the handle to the running node.
-//! - [`Snapshot`] is the current membership, and [`Events`] streams its changes.
+//! - [`Snapshot`] is the current membership. [`MemberWatch`] streams the member list, and
+//!   [`Events`] each change.
 //! - [`Cluster::register`] registers a service, and [`ServiceWatch`] tracks its instances.
 //! - [`select`] load-balances and shards across members and instances.
 //! - [`Cluster::publish`] broadcasts a message, and [`Messages`] receives a topic.
@@ -73,15 +74,16 @@ pub mod keys;
 pub mod status;
 
 pub use chisme_proto::{
-    CandidacyError, Cookie, CookieError, DEFAULT_PORT, Detector, DownCause, DownReason, Encryption,
-    Endpoints, IpNet, MAX_CANDIDACIES, MAX_PARTICIPANTS, MAX_RECORD_BYTES, MemberState, Message,
-    NameError, NameKind, NodeName, NodeState, NotReady, Preset, PublishError, QuorumConflict,
-    Reachability, Received, Record, RecordError, Service, ServiceStatus, Session, Subject, Term,
-    UnknownName,
+    CandidacyError, Change, Cookie, CookieError, DEFAULT_PORT, Detector, DownCause, DownReason,
+    Encryption, Endpoints, IpNet, MAX_CANDIDACIES, MAX_PARTICIPANTS, MAX_RECORD_BYTES, MemberState,
+    Message, NameError, NameKind, NodeName, NodeState, NotReady, Preset, PublishError,
+    QuorumConflict, Reachability, Received, Record, RecordError, Service, ServiceStatus, Services,
+    Session, StopReason, Subject, Tags, TagsIter, Term, UnknownName,
 };
 pub use cluster::builder::{Builder, StartError};
 pub use cluster::event_stream::Events;
 pub use cluster::handle::{Cluster, ConnectError, Stopped};
+pub use cluster::member_watch::{MemberChange, MemberWatch};
 pub use cluster::messages::Messages;
 pub use cluster::record::ChangeError;
 pub use cluster::registration::Registration;
@@ -103,7 +105,7 @@ pub use system::signals::shutdown_signal;
 /// Internal: used by the `chisme` binary.
 #[doc(hidden)]
 pub use system::thread::in_background;
-pub use view::event::{Event, StopReason};
+pub use view::event::Event;
 pub use view::health::Health;
 pub use view::instance::Instance;
 #[cfg(feature = "serde")]

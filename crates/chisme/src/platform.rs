@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 
 use crate::net::os_transport::OsTransport;
 use crate::net::transport::Transport;
-use crate::seed::{Resolver, ResolverSettings};
+use crate::seed::{Isolated, Resolver, ResolverSettings, SeedSource};
 use crate::system::BoxFuture;
 use crate::system::alarm::Alarm;
 use crate::system::thread::{NodeThread, in_background};
@@ -54,6 +54,12 @@ pub(crate) trait Platform: Debug + Send + Sync {
     fn bind<'a>(&'a self, addrs: &'a [SocketAddr]) -> BoxFuture<'a, Bound>;
 
     fn resolver(&self, settings: ResolverSettings) -> Resolver;
+
+    /// Moves an application's seed source away from the node's thread. A simulated host has no
+    /// threads, and leaves the source as it is.
+    fn isolate(&self, source: Box<dyn SeedSource>) -> io::Result<Box<dyn SeedSource>> {
+        Ok(source)
+    }
 }
 
 impl dyn Platform {
@@ -130,5 +136,9 @@ impl Platform for OperatingSystem {
 
     fn resolver(&self, settings: ResolverSettings) -> Resolver {
         Resolver::new(settings)
+    }
+
+    fn isolate(&self, source: Box<dyn SeedSource>) -> io::Result<Box<dyn SeedSource>> {
+        Ok(Box::new(Isolated::spawn(source)?))
     }
 }

@@ -143,6 +143,8 @@ impl Claim {
         append_name_and_address(self.name % NAMES, body);
         body.extend(self.session().to_u64().to_be_bytes());
         append_incarnation(self.incarnation, body);
+        let flags = self.name / NAMES;
+        body.push(flags);
         let state = self.status % 5;
         body.push(state);
         if state == DOWN {

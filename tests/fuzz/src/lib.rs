@@ -457,7 +457,8 @@ fn append_name_and_address(number: u8, out: &mut Vec<u8>) {
 fn sections(from: u8, kind: u8, body: &[u8]) -> Vec<u8> {
     let mut sender = Vec::new();
     append_name_and_address(from, &mut sender);
-    sender.push(0);
+    // The first incarnation. The flags differ between the members.
+    sender.extend([0, from % 4]);
     let mut bytes = Vec::new();
     for (section, payload) in [(1, &sender[..]), (2, &body[..body.len().min(1_000)])] {
         bytes.push(section);

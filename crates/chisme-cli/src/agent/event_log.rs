@@ -85,6 +85,7 @@ impl EventLog {
             let peer = Some(change.peer.to_string());
             let mut line = self.line(at, change.event, peer, change.n, addrs.join(" "));
             line.down_cause = change.down_cause.as_ref().map(DownCause::from);
+            line.changes = change.changes;
             lines.push(line);
         }
         for line in &lines {
@@ -129,6 +130,7 @@ impl EventLog {
             n,
             detail,
             down_cause: None,
+            changes: Vec::new(),
         }
     }
 

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use chisme::{DownCause, Endpoints, Event, Member, MemberState, NodeName, Reachability, Snapshot};
 
-use crate::api::events::EventKind;
+use crate::api::events::{ChangeRow, EventKind};
 
 /// The other members that are up, as last reported to the reader.
 #[derive(Debug, Default)]
@@ -25,6 +25,8 @@ pub(crate) struct Change {
     pub(crate) endpoints: Endpoints,
     /// Why it is down, if it is.
     pub(crate) down_cause: Option<DownCause>,
+    /// What has changed, if the member was updated.
+    pub(crate) changes: Vec<ChangeRow>,
     /// The number of members that are up after the change, including this node.
     pub(crate) n: usize,
 }
@@ -45,11 +47,11 @@ impl MemberDiff {
         match event {
             Event::Snapshot(snapshot) => self.replace(snapshot),
             // A change of this node itself is reported, but this node is not in `up`.
-            Event::Updated(member) if member.is_local => {
-                vec![self.change(EventKind::Updated, member)]
+            Event::Updated(member, changes) if member.is_local => {
+                vec![self.updated(member, changes)]
             }
             Event::Up(member)
-            | Event::Updated(member)
+            | Event::Updated(member, _)
             | Event::Suspect(member)
             | Event::Busy(member)
             | Event::Unreachable(member)
@@ -90,14 +92,13 @@ impl MemberDiff {
             before.as_ref().is_some_and(|before| before.state == MemberState::Suspect);
         let was_busy = before.as_ref().is_some_and(|before| before.is_busy);
         let was_unreachable = before.as_ref().is_some_and(is_unreachable);
+        let mut changes = Vec::new();
         match before {
             None => events.push(EventKind::Up),
             Some(before) => {
-                let is_same = before.session == member.session
-                    && before.endpoints == member.endpoints
-                    && before.record == member.record;
-                if !is_same {
-                    events.push(EventKind::Updated);
+                let differences = member.changes_since(&before);
+                if before.session != member.session || !differences.is_empty() {
+                    changes.push(self.updated(member, &differences));
                 }
             }
         }
@@ -116,7 +117,12 @@ impl MemberDiff {
             (true, false) => events.push(EventKind::Reachable),
             _ => {}
         }
-        events.into_iter().map(|event| self.change(event, member)).collect()
+        changes.extend(events.into_iter().map(|event| self.change(event, member)));
+        changes
+    }
+
+    fn updated(&self, member: &Member, changes: &[chisme::Change]) -> Change {
+        Change { changes: ChangeRow::list(changes), ..self.change(EventKind::Updated, member) }
     }
 
     /// Removes a member that is down or has left. Does nothing if a later process of that name is already up.
@@ -136,6 +142,7 @@ impl MemberDiff {
             peer: member.name.clone(),
             endpoints: member.endpoints,
             down_cause: member.down_cause.clone(),
+            changes: Vec::new(),
             n: self.n(),
         }
     }
@@ -202,7 +209,7 @@ mod tests {
         view.apply(&Event::Up(member("a@x", 2, MemberState::Alive)));
         let down = Event::Down(member("a@x", 1, MemberState::Down));
         assert_eq!(said(&view.apply(&down)), [""; 0]);
-        let later = Event::Updated(member("a@x", 3, MemberState::Alive));
+        let later = Event::Updated(member("a@x", 3, MemberState::Alive), Vec::new());
         assert_eq!(said(&view.apply(&later)), ["updated a 2"]);
     }
 

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::time::{Duration, SystemTime};
 
 use chisme::status::Rejection;
-use chisme::{Encryption, Event};
+use chisme::{Encryption, Event, Snapshot};
 
 use crate::api::events::EventKind;
 use crate::api::status::{Notice, StatusReport, UNENCRYPTED_HINT, WRONG_KEY_HINT};
@@ -46,6 +46,22 @@ pub(super) fn problems(report: &StatusReport) -> Vec<String> {
         );
     }
     problems
+}
+
+/// Returns the problem that members are up whose tags and services this agent does not have.
+pub(crate) fn unknown_records(snapshot: &Snapshot, report: &StatusReport) -> Option<String> {
+    let mut unknown = snapshot.others().filter(|member| !member.is_record_known);
+    let mut members = unknown.next()?.name.to_string();
+    let further = unknown.count();
+    if further > 0 {
+        members += &format!(" and {further} more");
+    }
+    let advice = if has_counted(report, "records_over_limit") {
+        "the records of the members have reached --max-record-memory: raise it"
+    } else {
+        "no member has sent them in time: check for packet loss"
+    };
+    Some(format!("the tags and services of {members} are unknown, because {advice}"))
 }
 
 fn has_counted(report: &StatusReport, counter: &str) -> bool {

@@ -192,6 +192,7 @@ impl AgentState {
             counters,
         };
         report.problems = notices::problems(&report);
+        report.problems.extend(notices::unknown_records(&snapshot, &report));
         report.problems.extend(self.registry.problems());
         report.problems.extend(self.cookie_problems.lock().clone());
         report.problems.extend(origins.weak_retired_key(&status.keys));

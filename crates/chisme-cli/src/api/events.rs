@@ -1,7 +1,11 @@
 //! The events of an agent, as the API streams them and `--json` prints them.
 
+use chisme::Change;
 use chisme::json::DownCause;
 use serde::{Deserialize, Serialize};
+
+/// The maximum number of changes that an event lists.
+const MAX_CHANGES: usize = 16;
 
 /// An event: a line of `agent --events json` and `chisme events --json`, and the data of a server-sent event.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,6 +33,47 @@ pub(crate) struct EventLine {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schema(nullable = false))]
     pub(crate) down_cause: Option<DownCause>,
+    /// What has changed. Present only in `updated` events. After 16 changes, one entry of the kind
+    /// `more` stands for the rest.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) changes: Vec<ChangeRow>,
+}
+
+/// One change of a member.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(as = Change))]
+pub(crate) struct ChangeRow {
+    /// `tag`, `service`, `addresses`, `other` or `more`. Later versions may add others.
+    pub(crate) kind: String,
+    /// The key of the tag, or the id of the service.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) name: String,
+    /// A description for people, such as `service web: running -> draining`.
+    pub(crate) text: String,
+}
+
+impl ChangeRow {
+    pub(crate) fn list(changes: &[Change]) -> Vec<Self> {
+        let mut rows = Vec::new();
+        for change in changes.iter().take(MAX_CHANGES) {
+            let (kind, name) = match change {
+                Change::Tag { key, .. } => ("tag", key.as_str()),
+                Change::Service { id, .. } => ("service", id.as_str()),
+                Change::Addresses => ("addresses", ""),
+                _ => ("other", ""),
+            };
+            rows.push(Self {
+                kind: kind.to_owned(),
+                name: name.to_owned(),
+                text: change.to_string(),
+            });
+        }
+        if changes.len() > MAX_CHANGES {
+            let text = format!("{} more", changes.len() - MAX_CHANGES);
+            rows.push(Self { kind: "more".to_owned(), name: String::new(), text });
+        }
+        rows
+    }
 }
 
 /// What an [`EventLine`] reports. The names in JSON are in snake case.

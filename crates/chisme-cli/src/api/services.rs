@@ -83,7 +83,7 @@ impl Offer {
             version: service.version.clone(),
             status: service.status,
             weight: service.weight,
-            metadata: service.metadata.clone(),
+            metadata: service.metadata.to_map(),
             ttl: None,
             check: None,
             checks: Vec::new(),
@@ -104,7 +104,7 @@ impl Offer {
             .status(self.status)
             .weight(self.weight);
         service.tags.clone_from(&self.tags);
-        service.metadata.clone_from(&self.metadata);
+        service.metadata = (&self.metadata).into();
         service
     }
 }

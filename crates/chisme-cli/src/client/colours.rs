@@ -5,7 +5,8 @@ use chisme_terminal::{Cell, Colour};
 
 use crate::api::events::EventKind;
 
-/// Returns a cell with the state of a member, and whether it is busy or unreachable.
+/// Returns a cell with the state of a member, and whether it is busy, unreachable or without its
+/// record.
 pub(crate) fn member_state(member: &Member) -> Cell {
     let name = member.state.as_str();
     if member.is_busy {
@@ -13,6 +14,9 @@ pub(crate) fn member_state(member: &Member) -> Cell {
     }
     if member.reachability != Reachability::Reachable {
         return Cell::new(format!("{name}, {}", member.reachability), Some(Colour::Yellow));
+    }
+    if member.state.is_up() && !member.is_record_known {
+        return Cell::new(format!("{name}, record unknown"), Some(Colour::Yellow));
     }
     state(name)
 }

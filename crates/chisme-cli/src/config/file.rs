@@ -18,7 +18,7 @@ use crate::api::health_check::CheckPlan;
 use crate::api::services::{one, running};
 
 /// The maximum size of the file in bytes.
-const MAX_CONFIG_BYTES: u64 = 64 * 1024;
+const MAX_CONFIG_BYTES: u64 = 4 * chisme::MAX_RECORD_BYTES as u64;
 
 /// The keys that a file must not lose while an agent runs. Of each group, one is enough. If a key is missing, somebody may still
 /// be writing the file, and a default would count that nobody has chosen.

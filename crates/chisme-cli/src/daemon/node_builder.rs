@@ -55,9 +55,13 @@ pub(super) fn builder(settings: &Settings, record: &Record, cookies: &Cookies) -
         .detector(args.preset.detector())
         .require_seeds(args.require_seeds)
         .lifelines(args.lifelines)
+        .record_retention(args.down_retention.max(args.stale_timeout))
         .encryption(args.encrypt);
     if let Some(members) = args.max_members {
         builder = builder.max_members(members);
+    }
+    if let Some(mebibytes) = args.max_record_memory {
+        builder = builder.max_record_memory(mebibytes.saturating_mul(1 << 20));
     }
     if let Some(time) = args.forget_after {
         builder = builder.forget_after(time);

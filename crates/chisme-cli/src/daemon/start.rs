@@ -244,6 +244,6 @@ fn retention(settings: &Settings, peer_marker: &PeerMarker) -> Retention {
     Retention {
         stale_timeout: settings.args.stale_timeout,
         down_retention: settings.args.down_retention,
-        restarted: peer_marker.exists.then(tokio::time::Instant::now),
+        had_peers: peer_marker.exists,
     }
 }

@@ -32,7 +32,7 @@ const EXIT_STATUS_TIMEOUT: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 pub(super) enum Output {
     /// One line of `--events json`.
-    Event(EventLine),
+    Event(Box<EventLine>),
     /// The output of an agent has ended. `agent` is its index, and `run` the number of its start.
     Ended { agent: usize, run: u32 },
 }
@@ -96,7 +96,7 @@ impl Agent {
             while let Ok(Some(line)) = lines.next_line().await {
                 // Sending fails when the demo is over.
                 match serde_json::from_str(&line) {
-                    Ok(event) => _ = outputs.send(Output::Event(event)).await,
+                    Ok(event) => _ = outputs.send(Output::Event(Box::new(event))).await,
                     Err(_) => break,
                 }
             }

@@ -171,7 +171,7 @@ impl Environment {
     pub(super) async fn until(&mut self, done: impl Fn(&Self) -> bool) -> anyhow::Result<()> {
         while !done(self) {
             match self.outputs.recv().await {
-                Some(Output::Event(event)) => self.add(event)?,
+                Some(Output::Event(event)) => self.add(*event)?,
                 Some(Output::Ended { agent, run }) => {
                     let Agent { name, child, run: last_run, .. } = &self.agents[agent];
                     let is_unexpected = child.is_some() && run == *last_run;

@@ -4,13 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chisme::Snapshot;
+use hickory_proto::op::ResponseCode;
 use parking_lot::Mutex;
 
 use super::directory::Directory;
 use super::query::{self, Transport};
 use super::response;
 use super::zone::{self, Answer, Zone};
-use crate::agent::catalog::Listing;
+use crate::agent::catalog::{Listing, lacks_records};
 use crate::agent::refusals::{Reason, Refusals};
 use crate::config::dns_domain::Domain;
 use crate::listener::source::Source;
@@ -55,9 +56,13 @@ impl Responder {
         let limit = query.limit(transport);
         let listing = (self.view)();
         let is_complete = listing.as_ref().is_some_and(|listing| listing.is_complete);
-        let directory = listing.map(|listing| self.directory(listing.snapshot));
+        let snapshot = listing.map(|listing| listing.snapshot);
+        let directory = snapshot.clone().map(|snapshot| self.directory(snapshot));
         let mut answer = self.zone.answer(directory.as_deref(), &query, limit);
         if !is_complete && answer.zone_at.is_some() && answer.records.is_empty() {
+            answer = Answer::unknown();
+        }
+        if answer.code == ResponseCode::NXDomain && snapshot.as_deref().is_some_and(lacks_records) {
             answer = Answer::unknown();
         }
         Some(response::write(&query, &answer, &self.zone, transport))

@@ -79,10 +79,10 @@ impl TargetGroup {
             (format!("{LABEL_PREFIX}version"), service.version),
         ]);
         for (key, value) in &member.record.tags {
-            labels.insert(label("tag", key), value.clone());
+            labels.insert(label("tag", key), value.to_owned());
         }
-        for (key, value) in service.metadata {
-            labels.insert(label("metadata", &key), value);
+        for (key, value) in &service.metadata {
+            labels.insert(label("metadata", key), value.to_owned());
         }
         Some(Self { targets: [addr], labels })
     }
@@ -105,8 +105,7 @@ mod tests {
     fn tags_and_metadata_become_labels() {
         let mut member = Member::started("n1@host", 1);
         member.endpoints = Endpoints::one(([10, 0, 0, 7], 4747).into());
-        let tags = BTreeMap::from([("rack.no-é".to_owned(), "b7".to_owned())]);
-        member.record = Record::default().with_tags(tags).into();
+        member.record = Record::default().with_tags([("rack.no-é", "b7")].into()).into();
         let service = Service::new("web", 80).tag("a").version("2.3").metadata("proto", "grpc");
         let group = TargetGroup::new(Instance { member: member.clone(), service });
         let expected = json!({

@@ -17,7 +17,7 @@ use super::server::REQUEST_TIMEOUT;
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// The maximum size of a request body in bytes: the largest record, with quotes and escapes.
-const MAX_BODY_BYTES: usize = 64 * 1024;
+const MAX_BODY_BYTES: usize = 4 * chisme::MAX_RECORD_BYTES;
 
 /// Limits the time for receiving the request body and for preparing the answer.
 pub(crate) async fn limit_request(request: Request, next: Next) -> Response {

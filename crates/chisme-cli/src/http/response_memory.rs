@@ -3,20 +3,13 @@
 //! A list is built from one snapshot, which costs nothing while that snapshot is current. Once it is replaced, the responses
 //! that share it split the cost of its member table and of the records that have changed since.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use chisme::{Cluster, Member, Record, Snapshot};
+use chisme::{Cluster, Member, Snapshot};
 
 /// How often the estimate is renewed at most. It compares all members.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
-
-/// What a tag or a metadata entry takes besides its text, in bytes: two allocations, and a part of a tree node.
-const ENTRY_BYTES: usize = 160;
-
-/// The same for a service, which has a tree of its own.
-const SERVICE_BYTES: usize = 768;
 
 /// The memory of a response body, besides its current chunk. It is an extension of the response.
 #[derive(Clone)]
@@ -66,33 +59,21 @@ fn outdated_bytes(old: &Arc<Snapshot>, current: &Arc<Snapshot>) -> usize {
         let is_current = current.member(name).is_some_and(|now| Arc::ptr_eq(&now.record, record));
         if !is_current {
             // Other old snapshots may hold the same record.
-            bytes += record_bytes(record) / Arc::strong_count(record);
+            bytes += record.memory_size() / Arc::strong_count(record);
         }
     }
     bytes
 }
 
-fn record_bytes(record: &Record) -> usize {
-    let mut bytes = map_bytes(&record.tags);
-    for service in record.services.values() {
-        bytes += SERVICE_BYTES + service.name.len() + service.id.len() + service.version.len();
-        bytes += service.tags.iter().map(|tag| ENTRY_BYTES + tag.len()).sum::<usize>();
-        bytes += map_bytes(&service.metadata);
-    }
-    bytes
-}
-
-fn map_bytes(map: &BTreeMap<String, String>) -> usize {
-    map.iter().map(|(key, value)| ENTRY_BYTES + key.len() + value.len()).sum()
-}
-
 #[cfg(test)]
 mod tests {
+    use chisme::Record;
+
     use super::*;
 
     fn member(name: &str, tag_bytes: usize) -> Member {
         let mut member = Member::started(name, 1);
-        let tags = BTreeMap::from([("tag".to_owned(), "x".repeat(tag_bytes))]);
+        let tags = [("tag", "x".repeat(tag_bytes))].into();
         member.record = Record::default().with_tags(tags).into();
         member
     }

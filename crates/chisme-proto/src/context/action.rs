@@ -38,6 +38,8 @@ pub(crate) enum Action {
     Dial { addrs: Vec<SocketAddr>, member: Option<Id> },
     /// Add, change or remove a candidacy in this node's record.
     Announce(Subject, Option<Participant>),
+    /// Note that this node knows all members that another member knows.
+    MemberListComplete,
     /// Report the fate of the longest datagrams to MTU discovery.
     Mtu(MtuSignal),
     /// Drop out of the cluster, because another process has the name of this node.

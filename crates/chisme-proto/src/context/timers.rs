@@ -38,6 +38,12 @@ pub(crate) enum Timer {
     Pages(Index),
     /// The next version of this node's record is published.
     Record,
+    /// Users see the members whose records have not arrived in time.
+    AwaitedRecords,
+    /// The records of departed members are dropped.
+    Retention,
+    /// A joining node no longer waits for the member list.
+    MemberList,
     /// Records and messages are requested.
     Fetch,
     /// Messages of this node are sent again, or time out.

@@ -137,10 +137,14 @@ impl Lifelines {
         }
     }
 
-    /// Watches the next members in the order of name hashes. Closes the lifelines to others.
+    /// Watches the next members in the order of name hashes, as far as they listen. Closes the
+    /// lifelines to others.
     fn choose(&mut self, cx: &mut Context<'_>) {
         let mut old = std::mem::take(&mut self.watched);
         for entry in cx.members.up_after(cx.local.hash).take(MAX_LIFELINES) {
+            if !entry.accepts_lifelines {
+                continue;
+            }
             let member = entry.id();
             let watched = match old.iter().position(|one| one.leads_to(entry)) {
                 Some(place) => old.swap_remove(place),

@@ -3,19 +3,37 @@
 //! This component does not interpret the content. `Node` decides what to request, and supplies the content for answers.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use crate::context::{Context, Spread, Timer};
 use crate::limit::{Rate, RateLimiter};
 use crate::membership::Entry;
-use crate::types::{Id, Index};
+use crate::types::{Id, Index, MAX_PUBLISHED_BYTES};
 use crate::wire::envelope::MIN_DATAGRAM;
-use crate::wire::{Body, ContentId, Fragment, FragmentSet, Item, Request, pack};
+use crate::wire::{
+    Body, ContentId, ContentKind, Fragment, FragmentSet, Item, Origin, Request, pack,
+};
 use crate::{Instant, Usage};
 
-/// The limits of records and messages that are fetched at one time, and of the bytes that their fragments take.
+/// The limit of records and messages that are fetched at one time.
 const MAX_FETCHES: usize = 4_096;
-const MAX_PARTIAL_BYTES: usize = 1024 * 1024;
+
+/// The limit of all reassembly buffers, in bytes. Records get only half of it, so that a newcomer
+/// that downloads many of them still receives long messages.
+const MAX_PARTIAL_BYTES: usize = 2 * 1024 * 1024;
+
+/// The fragments of records that all fetches together request at a time. Their answers fit the
+/// default receive buffer of a socket, and leave room for probes.
+const WINDOW: usize = 256;
+
+/// The limits of a fetch's share of the window. The shortest share has a whole short record, and
+/// the longest a whole message.
+const MIN_SHARE: u8 = 3;
+const MAX_SHARE: u8 = 64;
+
+/// The limit of members that wait for one record. A node has at most so many neighbours.
+const MAX_WAITING: usize = 32;
 
 /// How long a fetch waits for a fragment before it asks the next member, and how often in a row it does so.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
@@ -49,7 +67,9 @@ pub(crate) struct Transfer {
 /// A record or message that this node lacks.
 #[derive(Debug)]
 struct Fetch {
-    /// Empty until the first fragment tells its length.
+    /// The length of the content, once a fragment has told it.
+    len: Option<usize>,
+    /// Empty until a fragment arrives while there is room for the content.
     buffer: Vec<u8>,
     received: FragmentSet,
     /// Whether the broadcast has brought a fragment or an offer, so that this node forwards the content.
@@ -57,14 +77,73 @@ struct Fetch {
     /// The member that has told this node of it.
     source: Id,
     request_at: Instant,
+    /// The fragment that ends the answer to the last request.
+    last_requested: Option<u16>,
     /// The requests since the last fragment.
     tries: usize,
+    waiting: Vec<Waiting>,
+}
+
+/// A request for a record that this node was still fetching itself.
+#[derive(Debug)]
+pub(crate) struct Waiting {
+    pub(crate) member: Id,
+    pub(crate) request: Request,
 }
 
 /// A record or message whose fragments have all arrived.
 pub(crate) struct Content {
     pub(crate) bytes: Vec<u8>,
     pub(crate) spread: Spread,
+    pub(crate) waiting: Vec<Waiting>,
+}
+
+impl Fetch {
+    fn new(source: Id, now: Instant) -> Self {
+        Self {
+            len: None,
+            buffer: Vec::new(),
+            received: FragmentSet::default(),
+            spread: Spread::No,
+            source,
+            request_at: now,
+            last_requested: None,
+            tries: 0,
+            waiting: Vec::new(),
+        }
+    }
+
+    fn note_spread(&mut self, spread: Spread) {
+        if spread == Spread::Yes {
+            self.spread = Spread::Yes;
+        }
+    }
+
+    /// Stores a fragment, and requests the next fragments at once if it ends an answer.
+    fn store(&mut self, fragment: &Fragment, from: Id, now: Instant) {
+        let len = fragment.content_len();
+        if self.buffer.len() != len {
+            self.buffer = vec![0; len];
+            self.received = FragmentSet::default();
+        }
+        if self.received.contains(fragment.index) {
+            return;
+        }
+        self.buffer[fragment.range()].copy_from_slice(&fragment.bytes);
+        self.received.insert(fragment.index);
+        self.source = from;
+        self.tries = 0;
+        let is_last = fragment.range().end == len;
+        let ends_answer = self.last_requested.is_some_and(|last| is_last || fragment.index == last);
+        self.request_at = if ends_answer { now } else { now + RETRY_INTERVAL };
+    }
+
+    /// Returns the request for the next `limit` missing fragments.
+    fn request(&mut self, id: ContentId, limit: u8) -> Request {
+        let missing = self.received.missing(self.len.unwrap_or(MAX_PUBLISHED_BYTES));
+        self.last_requested = missing.take(limit.into()).last();
+        Request { id, received: self.received.clone(), limit }
+    }
 }
 
 impl Transfer {
@@ -92,26 +171,25 @@ impl Transfer {
         spread: Spread,
         cx: &mut Context<'_>,
     ) {
-        if let Some(fetch) = self.fetches.get_mut(&id) {
-            if spread == Spread::Yes {
-                fetch.spread = Spread::Yes;
-            }
-            return;
+        let mut fetch = self.end(&id).unwrap_or_else(|| Fetch::new(source, cx.now));
+        fetch.note_spread(spread);
+        self.keep(id, fetch, cx);
+    }
+
+    /// Returns whether a whole record of this member is being fetched.
+    pub(crate) fn is_fetching_record(&self, origin: Origin) -> bool {
+        self.fetches.range(versions_of(origin)).next().is_some()
+    }
+
+    /// Keeps a request for a record that this node is fetching. An update about a new member
+    /// travels faster than its record, and each hop would otherwise wait for a retry.
+    pub(crate) fn answer_later(&mut self, request: Request, member: Id) {
+        let mut fetches = self.fetches.range_mut(versions_of(request.id.origin));
+        let Some((_, fetch)) = fetches.next() else { return };
+        fetch.waiting.retain(|waiting| waiting.member != member);
+        if fetch.waiting.len() < MAX_WAITING {
+            fetch.waiting.push(Waiting { member, request });
         }
-        if self.fetches.len() >= MAX_FETCHES {
-            cx.counters.fetches_dropped += 1;
-            return;
-        }
-        let fetch = Fetch {
-            buffer: Vec::new(),
-            received: FragmentSet::NONE,
-            spread,
-            source,
-            request_at: cx.now,
-            tries: 0,
-        };
-        self.fetches.insert(id, fetch);
-        cx.timers.set_earlier(Timer::Fetch, cx.now);
     }
 
     /// Takes a fragment of content that this node lacks. Returns the content if it is complete now.
@@ -123,37 +201,37 @@ impl Transfer {
         cx: &mut Context<'_>,
     ) -> Option<Content> {
         let id = fragment.id;
-        if fragment.bytes.len() == usize::from(fragment.len) {
-            self.end(&id);
-            return Some(Content { bytes: fragment.bytes.into(), spread });
-        }
-        self.fetch(id, from, spread, cx);
-        let fetch = self.fetches.get_mut(&id)?;
-        let len = usize::from(fragment.len);
-        if fetch.buffer.len() != len {
-            let partial_bytes = self.partial_bytes - fetch.buffer.len() + len;
-            if partial_bytes > MAX_PARTIAL_BYTES {
-                fetch.request_at = cx.now + RETRY_INTERVAL;
-                return None;
+        let len = fragment.content_len();
+        let answered = self.end(&id).or_else(|| self.end_answered_by(&id));
+        let mut fetch = answered.unwrap_or_else(|| Fetch::new(from, cx.now));
+        fetch.note_spread(spread);
+        fetch.len = Some(len);
+        let is_whole = fragment.bytes.len() == len;
+        if is_whole || fetch.buffer.len() == len || has_room(id.kind, len, self.partial_bytes) {
+            fetch.store(&fragment, from, cx.now);
+            if fetch.received.missing(len).next().is_none() {
+                let Fetch { buffer, spread, waiting, .. } = fetch;
+                return Some(Content { bytes: buffer, spread, waiting });
             }
-            self.partial_bytes = partial_bytes;
-            fetch.buffer = vec![0; len];
-            fetch.received = FragmentSet::NONE;
+        } else {
+            fetch.buffer = Vec::new();
+            fetch.received = FragmentSet::default();
+            fetch.request_at = cx.now + RETRY_INTERVAL;
         }
-        if fetch.received.contains(fragment.index) {
+        self.keep(id, fetch, cx);
+        None
+    }
+
+    /// Ends a fetch that has asked for an older version or a delta, and got this record instead.
+    fn end_answered_by(&mut self, id: &ContentId) -> Option<Fetch> {
+        if id.kind != ContentKind::Record {
             return None;
         }
-        fetch.buffer[fragment.range()].copy_from_slice(&fragment.bytes);
-        fetch.received.insert(fragment.index);
-        fetch.source = from;
-        fetch.tries = 0;
-        // The other fragments are on their way.
-        fetch.request_at = cx.now + RETRY_INTERVAL;
-        if !fetch.received.is_complete(fragment.len) {
-            return None;
-        }
-        let fetch = self.end(&id)?;
-        Some(Content { bytes: fetch.buffer, spread: fetch.spread })
+        let records = ContentId::record(id.origin, 0)..=*id;
+        let deltas = ContentId::delta(id.origin, 0)..=ContentId::delta(id.origin, id.number);
+        let mut older = self.fetches.range(records).chain(self.fetches.range(deltas));
+        let (&answered, _) = older.find(|(_, fetch)| fetch.buffer.is_empty())?;
+        self.end(&answered)
     }
 
     /// Sends the requests that are due. Ends the fetches that are no longer needed, or that nobody answers.
@@ -165,6 +243,8 @@ impl Transfer {
         let mut ended = Vec::new();
         let mut requests: BTreeMap<Index, (Id, Vec<Item>)> = BTreeMap::new();
         let mut random = None;
+        let share = WINDOW / self.fetches.len().max(1);
+        let share = share.clamp(MIN_SHARE.into(), MAX_SHARE.into()) as u8;
         for (id, fetch) in &mut self.fetches {
             if fetch.request_at > cx.now {
                 cx.timers.set_earlier(Timer::Fetch, fetch.request_at);
@@ -177,6 +257,14 @@ impl Transfer {
             if fetch.tries == MAX_TRIES {
                 cx.counters.fetches_dropped += 1;
                 ended.push(*id);
+                continue;
+            }
+            fetch.request_at = cx.now + RETRY_INTERVAL;
+            cx.timers.set_earlier(Timer::Fetch, fetch.request_at);
+            if let Some(len) = fetch.len
+                && fetch.buffer.is_empty()
+                && !has_room(id.kind, len, self.partial_bytes)
+            {
                 continue;
             }
             let holder = match HOLDERS[fetch.tries % HOLDERS.len()] {
@@ -192,11 +280,11 @@ impl Transfer {
                 _ => *random.get_or_insert_with(|| cx.members.random_reached(cx.rng)),
             };
             fetch.tries += 1;
-            fetch.request_at = cx.now + RETRY_INTERVAL;
-            cx.timers.set_earlier(Timer::Fetch, fetch.request_at);
+            // Readers wait for the first missing message, so messages do not share the window.
+            let limit = if id.kind == ContentKind::Message { MAX_SHARE } else { share };
             if let Some(to) = holder.map(Entry::id) {
                 let (_, items) = requests.entry(to.index).or_insert((to, Vec::new()));
-                items.push(Item::Request(Request { id: *id, received: fetch.received }));
+                items.push(Item::Request(fetch.request(*id, limit)));
             }
         }
         for id in &ended {
@@ -221,6 +309,16 @@ impl Transfer {
         }
     }
 
+    fn keep(&mut self, id: ContentId, fetch: Fetch, cx: &mut Context<'_>) {
+        if self.fetches.len() >= MAX_FETCHES {
+            cx.counters.fetches_dropped += 1;
+            return;
+        }
+        self.partial_bytes += fetch.buffer.len();
+        cx.timers.set_earlier(Timer::Fetch, fetch.request_at);
+        self.fetches.insert(id, fetch);
+    }
+
     fn end(&mut self, id: &ContentId) -> Option<Fetch> {
         let fetch = self.fetches.remove(id)?;
         self.partial_bytes -= fetch.buffer.len();
@@ -228,13 +326,15 @@ impl Transfer {
     }
 }
 
-/// Returns the fragments of `content` that answer a request. `id` may name a newer record than the requested one.
-pub(crate) fn answer(
-    request: &Request,
-    id: ContentId,
-    content: &[u8],
-) -> impl Iterator<Item = Item> {
-    let received = if id == request.id { request.received } else { FragmentSet::NONE };
-    let lacking = Fragment::all(id, content).filter(move |one| !received.contains(one.index));
-    lacking.map(Item::Requested)
+/// Returns whether a buffer of `len` bytes fits beside the buffers that exist.
+fn has_room(kind: ContentKind, len: usize, partial_bytes: usize) -> bool {
+    let limit = match kind {
+        ContentKind::Message => MAX_PARTIAL_BYTES,
+        ContentKind::Record | ContentKind::Delta => MAX_PARTIAL_BYTES / 2,
+    };
+    partial_bytes + len <= limit
+}
+
+fn versions_of(origin: Origin) -> RangeInclusive<ContentId> {
+    ContentId::record(origin, 0)..=ContentId::record(origin, u64::MAX)
 }

@@ -1,11 +1,13 @@
 //! Events and status that a node reports about its members and itself.
 
+use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use super::Refusal;
+use crate::types::numbered;
 use crate::{
-    Counters, DownCause, Encryption, Endpoints, Instant, KeyStatus, MemberState, NodeName,
+    Change, Counters, DownCause, Encryption, Endpoints, Instant, KeyStatus, MemberState, NodeName,
     NodeState, NotReady, Reachability, Record, Rejection, Session,
 };
 
@@ -37,8 +39,12 @@ pub struct MemberView {
     pub down_cause: Option<DownCause>,
     /// When the member came up, went down or left. A suspicion does not change this time.
     pub since: Instant,
-    /// Its tags and services. Empty unless it is up.
+    /// Its tags and services. A departed member keeps them for the `record_retention`.
     pub record: Arc<Record>,
+    /// False if `record` is empty because this node does not have the member's record.
+    pub is_record_known: bool,
+    /// Whether the member is this node.
+    pub is_local: bool,
 }
 
 impl MemberView {
@@ -56,39 +62,47 @@ impl MemberView {
             down_cause: None,
             since: Instant::default(),
             record: Record::nothing(),
+            is_record_known: true,
+            is_local: false,
         }
     }
 }
 
-/// A change in the node's view of the cluster, or a condition that an operator should know about.
+/// A membership change, or a condition that needs an operator's attention.
 ///
-/// For one member, `Up` alternates with `Down` or `Left`. `Suspect`, `Busy` and `Recovered` come between.
+/// `M` is the type of a member, and `S` that of a snapshot. A [`Node`](crate::Node) reports neither
+/// `Snapshot`, `Lagged` nor `Stopped`: an event stream adds them for its reader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Event {
-    /// A member is up.
-    Up(MemberView),
+pub enum Event<M = MemberView, S = Infallible> {
+    /// The current view. Sent as the first event, and after every `Lagged`. No `Up` is sent for the
+    /// members in it.
+    Snapshot(S),
+    /// A member is up. It has its tags and services, unless `is_record_known` is false.
+    Up(M),
     /// A member is suspected. It still counts as up.
-    Suspect(MemberView),
-    /// A suspected member is busy: its host answers, but its process does not. The longer `busy_timeout` applies.
-    Busy(MemberView),
-    /// A member has refuted the suspicion.
-    Recovered(MemberView),
-    /// A member has failed. [`MemberView::down_cause`] says why.
-    Down(MemberView),
-    /// A member has left, or a user has removed a member that was down.
-    Left(MemberView),
-    /// The endpoints or the record of a member have changed while it was up.
-    Updated(MemberView),
-    /// A member with services is up, but answers this node at none of its addresses.
-    Unreachable(MemberView),
-    /// An unreachable member answers this node directly again.
-    Reachable(MemberView),
-    /// The endpoints or the record of this node have changed.
-    SelfUpdated(MemberView),
-    /// Members are missing and no member answers: this node may be isolated.
+    Suspect(M),
+    /// A suspect member is busy: its host's kernel responds, but its process does not. It is likely
+    /// to recover, and gets extra time to refute the suspicion.
+    Busy(M),
+    /// A member is no longer suspected.
+    Recovered(M),
+    /// A member has failed. It has its last tags and services, and `down_cause` has the reason.
+    Down(M),
+    /// A member has left the cluster, or a user has removed a member that was down. It has its last
+    /// tags and services.
+    Left(M),
+    /// A member's addresses, tags or services have changed while it was up. The list has at least
+    /// one change. The member can be this node (`is_local`).
+    Updated(M, Vec<Change>),
+    /// A member with services is up, but this node cannot reach it at any of its addresses. Its
+    /// instances are listed last.
+    Unreachable(M),
+    /// An unreachable member is directly reachable again.
+    Reachable(M),
+    /// Members are missing and no peer responds, so this node may be isolated.
     CutOff,
-    /// This node is no longer isolated: a member answers again, or none is unreachable.
+    /// This node is no longer isolated: a member responds again, or none is missing.
     Reconnected,
     /// Two live nodes have the same name.
     NameConflict {
@@ -101,32 +115,103 @@ pub enum Event {
         /// Whether it is the name of this node.
         ours: bool,
     },
-    /// This node has refused another one, or was refused.
+    /// This node has refused a peer, or a peer has refused this node.
     Refused {
-        /// The address of the other node.
+        /// The peer's address.
         peer: SocketAddr,
-        /// Whether the other node has refused this one.
+        /// Whether the peer has refused this node.
         by_peer: bool,
         /// The reason.
         reason: Refusal,
     },
-    /// No member reaches this node at its configured advertised address.
+    /// No member can reach this node at its configured advertised address. Members that this node
+    /// contacts send to the source address of its datagrams instead.
     Unreached {
         /// The advertised address.
         advertised: SocketAddr,
-        /// The address at which members see this node instead.
+        /// The address at which members see this node, if one has answered.
         observed: Option<SocketAddr>,
     },
-    /// Datagrams were rejected. There is at most one such event for each source address in ten seconds,
-    /// for at most [`MAX_REJECTION_SOURCES`] sources at a time.
+    /// Datagrams were dropped. There is at most one such event per source in ten seconds.
     Rejected {
         /// The source address.
         from: SocketAddr,
-        /// Why the last one was rejected.
+        /// Why the last one was dropped.
         reason: Rejection,
-        /// How many were rejected since the last such event of this source.
+        /// The number of dropped datagrams since the last such event for this source.
         count: u64,
     },
+    /// The reader has fallen behind, and has lost this many events. A `Snapshot` follows.
+    Lagged(u64),
+    /// The node has stopped. This is the last event.
+    Stopped(StopReason),
+}
+
+impl<M, S> Event<M, S> {
+    /// Returns the member that the event is about, if any.
+    pub const fn member(&self) -> Option<&M> {
+        match self {
+            Self::Up(member)
+            | Self::Suspect(member)
+            | Self::Busy(member)
+            | Self::Recovered(member)
+            | Self::Down(member)
+            | Self::Left(member)
+            | Self::Updated(member, _)
+            | Self::Unreachable(member)
+            | Self::Reachable(member) => Some(member),
+            Self::Snapshot(_)
+            | Self::CutOff
+            | Self::Reconnected
+            | Self::NameConflict { .. }
+            | Self::Refused { .. }
+            | Self::Unreached { .. }
+            | Self::Rejected { .. }
+            | Self::Lagged(_)
+            | Self::Stopped(_) => None,
+        }
+    }
+}
+
+impl Event {
+    /// Returns the same event with another type of member.
+    #[doc(hidden)]
+    pub fn map<M, S>(self, convert: &dyn Fn(MemberView) -> M) -> Event<M, S> {
+        match self {
+            Self::Up(member) => Event::Up(convert(member)),
+            Self::Suspect(member) => Event::Suspect(convert(member)),
+            Self::Busy(member) => Event::Busy(convert(member)),
+            Self::Recovered(member) => Event::Recovered(convert(member)),
+            Self::Down(member) => Event::Down(convert(member)),
+            Self::Left(member) => Event::Left(convert(member)),
+            Self::Updated(member, changes) => Event::Updated(convert(member), changes),
+            Self::Unreachable(member) => Event::Unreachable(convert(member)),
+            Self::Reachable(member) => Event::Reachable(convert(member)),
+            Self::CutOff => Event::CutOff,
+            Self::Reconnected => Event::Reconnected,
+            Self::NameConflict { name, holder, claimant, ours } => {
+                Event::NameConflict { name, holder, claimant, ours }
+            }
+            Self::Refused { peer, by_peer, reason } => Event::Refused { peer, by_peer, reason },
+            Self::Unreached { advertised, observed } => Event::Unreached { advertised, observed },
+            Self::Rejected { from, reason, count } => Event::Rejected { from, reason, count },
+            Self::Lagged(lost) => Event::Lagged(lost),
+            Self::Stopped(reason) => Event::Stopped(reason),
+        }
+    }
+}
+
+numbered! {
+    /// Why a node stopped.
+    #[non_exhaustive]
+    pub enum StopReason {
+        /// The node left the cluster on request.
+        Left = 0 "left",
+        /// The node was stopped without leaving, or its last handle was dropped.
+        Stopped = 1 "stopped",
+        /// The node panicked, or was killed by a simulated fault.
+        Crashed = 2 "crashed",
+    }
 }
 
 /// A node's connectivity to its cluster.
@@ -136,12 +221,11 @@ pub struct Connectivity {
     pub last_heard: Option<Instant>,
     /// The state of the node.
     pub state: NodeState,
+    /// When the node was cut off or reconnected. Before that, when it met its first member.
+    pub state_since: Instant,
     /// Whether this node was refused or lost its name, and has not been admitted since.
     pub is_refused: bool,
-    /// Whether the node's members and records have matched those of a peer at least once. This can take a few seconds after
-    /// the join.
-    pub is_synced: bool,
-    /// Why the node is joining. None in every other state.
+    /// Why the node is joining or stopped. None in every other state.
     pub not_ready: Option<NotReady>,
 }
 

@@ -9,7 +9,7 @@ mod reports;
 
 pub use candidacy::{CandidacyCommand, CandidacyError, CandidacyId, Goal, Grant, OwnClaim, Right};
 pub use command::{Command, Contact, KeyChange, MAX_CONTACTS, Sibling};
-pub use event::{Connectivity, Event, MAX_REJECTION_SOURCES, MemberView, NodeStatus};
+pub use event::{Connectivity, Event, MAX_REJECTION_SOURCES, MemberView, NodeStatus, StopReason};
 pub use input::{Input, MAX_SEEDS, SeedPort};
-pub use output::{LifelineId, Output, ProbeId, StopReason};
+pub use output::{LifelineId, Output, ProbeId};
 pub use reports::{ContactReport, ContactResult, MemberKeys, Refusal};

@@ -3,9 +3,9 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::{CandidacyError, CandidacyId, ContactReport, Event, Grant, MemberKeys};
-use crate::types::{Index, ProbeToken, numbered};
-use crate::{KeyId, NodeState, PublishError, Received, RecordError, RequestId, StretchedCookie};
+use super::{CandidacyError, CandidacyId, ContactReport, Event, Grant, MemberKeys, StopReason};
+use crate::types::{Index, ProbeToken};
+use crate::{KeyId, PublishError, Received, RecordError, RequestId, StretchedCookie};
 
 /// An opaque id of a probe, which the driver returns if the target host refuses or answers the probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,6 +21,7 @@ pub struct LifelineId(pub u64);
 /// An output of a node: something that the driver has to do.
 #[derive(Debug)]
 #[non_exhaustive]
+#[allow(clippy::large_enum_variant, reason = "a box would cost an allocation for each event")]
 pub enum Output {
     /// Send a datagram.
     Transmit {
@@ -145,17 +146,8 @@ pub enum Output {
         /// `None` if the candidacy has no majority.
         grant: Option<Grant>,
     },
-    /// The [`NodeState`] has changed. A new node is joining.
-    StateChanged(NodeState),
+    /// The node has dropped the records of some departed members. No event reports that.
+    RecordsDropped,
     /// The node has stopped. It sends nothing more, and ignores all inputs.
     Stopped(StopReason),
-}
-
-numbered! {
-    /// Why a node stopped.
-    #[non_exhaustive]
-    pub enum StopReason {
-        /// It left the cluster on request.
-        Left = 0 "left",
-    }
 }

@@ -46,6 +46,13 @@ pub(crate) struct Admission<'a> {
     pub(crate) counters: &'a mut Counters,
 }
 
+impl Members {
+    /// Returns whether a member is accepted that this node knows only from a report.
+    pub(crate) const fn has_room_for_unverified(&self) -> bool {
+        self.up() < UNVERIFIED_ALLOWANCE + self.answered() * UNVERIFIED_PER_VERIFIED
+    }
+}
+
 impl Admission<'_> {
     /// Checks the sender of a datagram. A faulty member can invent members and send in their names. So there is a limit to
     /// senders that have not proved their address by a handshake.
@@ -64,7 +71,8 @@ impl Admission<'_> {
             return SenderVerdict::Member(entry.id());
         }
         let update =
-            Update::new(peer.sender.name.clone(), peer.session, peer.endpoints(), peer.status());
+            Update::new(peer.sender.name.clone(), peer.session, peer.endpoints(), peer.status())
+                .with_flags(peer.sender.flags);
         let verdict =
             if peer.is_proved { self.check(&update) } else { self.check_unverified(&update) };
         SenderVerdict::Update(update, verdict)
@@ -103,9 +111,7 @@ impl Admission<'_> {
         if verdict != Verdict::Accepted || self.members.find(update.hash()).is_some() {
             return verdict;
         }
-        if self.members.up()
-            < UNVERIFIED_ALLOWANCE + self.members.answered() * UNVERIFIED_PER_VERIFIED
-        {
+        if self.members.has_room_for_unverified() {
             return Verdict::Accepted;
         }
         self.counters.reports_limited += 1;

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use super::addresses::{AddressSet, Addresses};
-use crate::types::{Id, Index, NameHash, ShortId, Status};
+use crate::types::{Flags, Id, Index, NameHash, ShortId, Status};
 use crate::wire::{Origin, Published, Update};
 use crate::{Endpoints, Instant, MemberState, NodeName, Reachability, Session};
 
@@ -17,6 +17,17 @@ pub(super) enum EndpointsState {
     Older,
     /// The same, and a datagram of the member has shown that it has moved. The neighbours have yet to hear of that.
     Moved,
+}
+
+/// Whether this node has the record of a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum RecordState {
+    /// This node has a version of the record, or the member has published none.
+    Known,
+    /// The member is up, and users do not see it until its record arrives.
+    Awaited,
+    /// The record has not arrived in time, or was refused or dropped.
+    Unknown,
 }
 
 /// A member, under the newest session that this node has accepted.
@@ -37,6 +48,9 @@ pub(crate) struct Entry {
     pub(super) endpoints_state: EndpointsState,
     /// The record of this session, if the member has one and this node knows it.
     pub(crate) record: Option<Arc<Published>>,
+    pub(super) record_state: RecordState,
+    /// Whether the process listens for lifelines.
+    pub(crate) accepts_lifelines: bool,
     /// The state that users saw last; none if the member was never up.
     pub(super) shown: Option<MemberState>,
     /// Since when this process is up, or is not. A suspicion does not change that.
@@ -57,6 +71,8 @@ impl Entry {
             is_blank: true,
             endpoints_state: EndpointsState::Current,
             record: None,
+            record_state: RecordState::Known,
+            accepts_lifelines: false,
             shown: None,
             since: Instant::default(),
         }
@@ -95,8 +111,35 @@ impl Entry {
     fn forget_process(&mut self) {
         self.has_answered = false;
         self.record = None;
+        self.record_state = RecordState::Known;
         let endpoints = self.endpoints();
         self.addresses = AddressSet { endpoints, ..AddressSet::default() }.into();
+    }
+
+    /// Takes the flags of a process that has come up, or is new here.
+    pub(super) fn set_flags(&mut self, flags: Flags) {
+        self.accepts_lifelines = flags.accepts_lifelines;
+        if flags.has_record && self.record.is_none() {
+            self.record_state = RecordState::Unknown;
+        }
+    }
+
+    fn flags(&self) -> Flags {
+        let has_record = !self.is_known_to_have_no_record();
+        Flags { has_record, accepts_lifelines: self.accepts_lifelines }
+    }
+
+    pub(crate) fn is_known_to_have_no_record(&self) -> bool {
+        self.record.is_none() && self.record_state == RecordState::Known
+    }
+
+    pub(crate) fn is_record_awaited(&self) -> bool {
+        self.record_state == RecordState::Awaited
+    }
+
+    /// Returns the memory that the record takes, in bytes.
+    pub(super) fn record_memory(&self) -> usize {
+        self.record.as_ref().map_or(0, |published| published.memory_size)
     }
 
     /// Returns the addresses that the member names.
@@ -238,6 +281,7 @@ impl Entry {
     /// Returns an update that says this of the member.
     pub(crate) fn update_with(&self, status: Status) -> Update {
         Update::new(self.name.clone(), self.session, self.endpoints(), status)
+            .with_flags(self.flags())
     }
 
     /// Returns whether an update replaces what this node knows of the member.

@@ -1,6 +1,6 @@
 //! Membership events: what the application receives when the view of a member changes.
 
-use crate::{DownCause, Event, MemberState, MemberView, Reachability, Record};
+use crate::{Change, DownCause, Event, Instant, MemberState, MemberView, Reachability};
 
 /// Returns the events that lead from one view of a member to the next.
 pub(super) fn events(old: Option<MemberView>, new: MemberView) -> Vec<Event> {
@@ -9,15 +9,7 @@ pub(super) fn events(old: Option<MemberView>, new: MemberView) -> Vec<Event> {
         // Another process has the name now.
         let mut events = Vec::new();
         if old.state.is_up() {
-            events.push(Event::Down(MemberView {
-                state: MemberState::Down,
-                is_busy: false,
-                reachability: Reachability::default(),
-                down_cause: Some(DownCause::restarted()),
-                since: new.since,
-                record: Record::nothing(),
-                ..old
-            }));
+            events.push(Event::Down(replaced(old, new.since)));
         }
         events.extend(events_of_arrival(new));
         return events;
@@ -30,6 +22,18 @@ pub(super) fn events(old: Option<MemberView>, new: MemberView) -> Vec<Event> {
         return vec![Event::Left(new)];
     }
     events_of_arrival(new)
+}
+
+/// Returns the last view of a process that was up until another process took its name.
+pub(super) fn replaced(old: MemberView, at: Instant) -> MemberView {
+    MemberView {
+        state: MemberState::Down,
+        is_busy: false,
+        reachability: Reachability::default(),
+        down_cause: Some(DownCause::restarted()),
+        since: at,
+        ..old
+    }
 }
 
 /// Returns the events of a process that was not up before.
@@ -53,14 +57,13 @@ fn events_after_up(old: &MemberView, new: MemberView) -> Vec<Event> {
     }
     let mut events = Vec::new();
     let changed = MemberView { state: old.state, ..new.clone() };
-    if old.endpoints != new.endpoints {
-        events.push(Event::Updated(changed.clone()));
+    let changes = changes(old, &new);
+    if !changes.is_empty() {
+        events.push(Event::Updated(changed.clone(), changes));
     }
-    match (old.reachability, new.reachability) {
-        (before, now) if before == now => {}
-        (_, Reachability::Unreachable) => events.push(Event::Unreachable(changed)),
-        (Reachability::Unreachable, _) => events.push(Event::Reachable(changed)),
-        _ if events.is_empty() => events.push(Event::Updated(changed)),
+    match (is_unreachable(old), is_unreachable(&new)) {
+        (false, true) => events.push(Event::Unreachable(changed)),
+        (true, false) => events.push(Event::Reachable(changed)),
         _ => {}
     }
     match (old.state, new.state) {
@@ -69,4 +72,21 @@ fn events_after_up(old: &MemberView, new: MemberView) -> Vec<Event> {
         _ => {}
     }
     events
+}
+
+/// Returns the changes of a member for which `Updated` is the event.
+fn changes(old: &MemberView, new: &MemberView) -> Vec<Change> {
+    let mut changes = Vec::new();
+    let is_verified_otherwise =
+        old.reachability != new.reachability && !is_unreachable(old) && !is_unreachable(new);
+    if old.endpoints != new.endpoints || is_verified_otherwise {
+        changes.push(Change::Addresses);
+    }
+    changes.extend(Change::of_knowledge(old.is_record_known, new.is_record_known));
+    changes.extend(new.record.changes_since(&old.record));
+    changes
+}
+
+fn is_unreachable(member: &MemberView) -> bool {
+    member.reachability == Reachability::Unreachable
 }

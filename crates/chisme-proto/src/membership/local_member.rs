@@ -5,10 +5,21 @@ use std::net::SocketAddr;
 use super::Entry;
 use super::clock::Clock;
 use super::local_health::LocalHealth;
-use crate::types::{Incarnation, NameHash, Progress, ShortId, Status, is_usable};
+use crate::types::{Flags, Incarnation, NameHash, Progress, ShortId, Status, is_usable};
 use crate::wire::envelope::{MAX_BODY, MAX_DATAGRAM};
 use crate::wire::{Origin, SECTION_HEADER_LEN, Sender, Update};
-use crate::{Detector, Endpoints, Identity, Instant, MemberState, NodeName, NodeState, Session};
+use crate::{Config, Endpoints, Identity, Instant, MemberState, NodeName, NodeState, Session};
+
+/// How much a joining node has learnt about its cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SyncState {
+    /// No member has listed all members for this node yet.
+    AwaitsMembers,
+    /// The node had the member list at this time, and waits for the records of these members.
+    AwaitsRecords(Instant),
+    /// The node is ready, and stays so unless it loses its name.
+    Done,
+}
 
 /// The data of this node that all components may read.
 #[derive(Debug)]
@@ -27,9 +38,11 @@ pub(crate) struct LocalMember {
     pub(crate) started: Instant,
     /// What this node has published, as others may know it.
     pub(crate) progress: Progress,
+    accepts_lifelines: bool,
+    /// The state for the components. Users see the node as joining until `sync` is done, too.
     pub(crate) state: NodeState,
-    /// Whether the digest of a member has equalled that of this node since it joined.
-    pub(crate) is_synced: bool,
+    pub(crate) state_since: Instant,
+    pub(crate) sync: SyncState,
     pub(crate) clock: Clock,
     pub(crate) health: LocalHealth,
     /// The length of the longest datagrams that this node sends and requests, as `path::mtu` has found it.
@@ -37,7 +50,7 @@ pub(crate) struct LocalMember {
 }
 
 impl LocalMember {
-    pub(crate) fn new(identity: Identity, settings: &Detector, now: Instant) -> Self {
+    pub(crate) fn new(identity: Identity, config: &Config, now: Instant) -> Self {
         let Identity { name, session, endpoints } = identity;
         Self {
             hash: NameHash::of(&name),
@@ -51,9 +64,11 @@ impl LocalMember {
             started: now,
             progress: Progress::default(),
             state: NodeState::Joining,
-            is_synced: false,
+            state_since: now,
+            accepts_lifelines: config.lifelines && config.accepts_lifelines,
+            sync: SyncState::AwaitsMembers,
             clock: Clock::new(session.unix_millis(), now),
-            health: LocalHealth::new(settings, now),
+            health: LocalHealth::new(&config.detector, now),
             mtu: MAX_DATAGRAM,
         }
     }
@@ -61,7 +76,15 @@ impl LocalMember {
     /// Returns an update that tells others that this node is alive.
     pub(crate) fn update(&self) -> Update {
         let alive = Status::new(MemberState::Alive, self.incarnation);
-        Update::new(self.name.clone(), self.session, self.endpoints, alive)
+        Update::new(self.name.clone(), self.session, self.endpoints, alive).with_flags(self.flags())
+    }
+
+    const fn flags(&self) -> Flags {
+        Flags { has_record: self.progress.version > 0, accepts_lifelines: self.accepts_lifelines }
+    }
+
+    pub(crate) fn awaits_member_list(&self) -> bool {
+        self.sync == SyncState::AwaitsMembers
     }
 
     pub(crate) const fn origin(&self) -> Origin {
@@ -73,7 +96,12 @@ impl LocalMember {
     }
 
     pub(crate) fn as_sender(&self) -> Sender {
-        Sender { name: self.name.clone(), endpoints: self.endpoints, incarnation: self.incarnation }
+        Sender {
+            name: self.name.clone(),
+            endpoints: self.endpoints,
+            incarnation: self.incarnation,
+            flags: self.flags(),
+        }
     }
 
     /// Returns the room for the body of a datagram, in bytes.
@@ -83,8 +111,8 @@ impl LocalMember {
 
     /// Returns the room for the body of a datagram of this length. Endpoints may become known later, so two of them count.
     pub(crate) fn room_in(&self, len: usize) -> usize {
-        const ENDPOINTS_AND_INCARNATION: usize = 40;
-        let sender = SECTION_HEADER_LEN + 3 + self.name.as_str().len() + ENDPOINTS_AND_INCARNATION;
+        const OTHER_FIELDS: usize = 40;
+        let sender = SECTION_HEADER_LEN + 3 + self.name.as_str().len() + OTHER_FIELDS;
         MAX_BODY - (MAX_DATAGRAM - len) - sender - SECTION_HEADER_LEN
     }
 

@@ -5,6 +5,7 @@
 //! | `table`, `entry` | the member table, and one member in it; `hash_order` and `addresses` store them compactly |
 //! | `admission` | which updates may change the table |
 //! | `events` | membership events for the application |
+//! | `records`, `awaited` | records and their memory, and the members that wait for theirs |
 //! | `tombstones` | members that are down or have left |
 //! | `neighbours` | the gossip overlay |
 //! | `churn` | whether many members join or leave at present |
@@ -13,6 +14,7 @@
 
 mod addresses;
 pub(crate) mod admission;
+mod awaited;
 mod churn;
 mod clock;
 mod entry;
@@ -22,15 +24,17 @@ mod local_health;
 mod local_member;
 mod neighbours;
 mod peer;
+mod records;
 mod table;
 #[cfg(test)]
 mod tests;
 mod tombstones;
 
+pub(crate) use awaited::RECORD_TIMEOUT;
 pub(crate) use churn::Churn;
 pub(crate) use entry::Entry;
 pub(crate) use local_health::RunTime;
-pub(crate) use local_member::LocalMember;
+pub(crate) use local_member::{LocalMember, SyncState};
 pub(crate) use peer::Peer;
 pub(crate) use table::{Details, Members, StatusChange};
 pub(crate) use tombstones::RESTART_WINDOW;

@@ -12,12 +12,13 @@ use rand::rngs::ChaCha8Rng;
 use rand::seq::IndexedRandom;
 
 use super::addresses::AddressSet;
-use super::entry::EndpointsState;
+use super::awaited::Awaited;
+use super::entry::{EndpointsState, RecordState};
 use super::events::events;
 use super::hash_order::{List, Order, Position, grow};
 use super::{Churn, Entry};
-use crate::types::{BucketSet, Digests, Id, Index, NameHash, Progress, ShortId, Status};
-use crate::wire::{Published, Update};
+use crate::types::{BucketSet, Digests, Flags, Id, Index, NameHash, Progress, ShortId, Status};
+use crate::wire::Update;
 use crate::{
     DownCause, Endpoints, Event, Instant, MemberState, MemberView, NodeName, Reachability, Record,
     Session,
@@ -38,6 +39,10 @@ pub(crate) struct Details {
     pub(crate) cause: Option<DownCause>,
     /// The number of the last message, if the member has left.
     pub(crate) last_number: Option<u64>,
+    /// They count if the process is new here, or was not up.
+    pub(crate) flags: Option<Flags>,
+    /// The other member that has reported the status, and is likely to have the record.
+    pub(crate) reporter: Option<Id>,
 }
 
 /// A change of the status of a member.
@@ -85,6 +90,10 @@ pub(crate) struct Members {
     checkpoints: BTreeMap<Index, u64>,
     /// How often a member was found down or left.
     pub(super) tombstone_clock: u64,
+    pub(super) awaited: Awaited,
+    /// The memory of the records of members that are up, and of the other records, in bytes.
+    pub(super) up_record_memory: usize,
+    pub(super) departed_record_memory: usize,
     pub(crate) churn: Churn,
 }
 
@@ -303,7 +312,7 @@ impl Members {
         &mut self,
         id: Id,
         status: Status,
-        Details { endpoints, cause, last_number }: Details,
+        Details { endpoints, cause, last_number, flags, .. }: Details,
         now: Instant,
     ) -> Option<StatusChange> {
         let entry = self.at(id.index)?;
@@ -339,7 +348,21 @@ impl Members {
         if is_new_process {
             self.checkpoints.remove(&id.index);
         }
-        self.at_mut(id.index)?.apply(id, status, endpoints);
+        let changes_who_is_up = old_session != id.session || was_up != status.is_up();
+        if changes_who_is_up {
+            self.end_wait(id.index);
+        }
+        let entry = self.at_mut(id.index)?;
+        entry.apply(id, status, endpoints);
+        if changes_who_is_up || is_blank {
+            entry.since = now;
+        }
+        if let Some(flags) = flags
+            && (is_new_process || !was_up)
+        {
+            entry.set_flags(flags);
+        }
+        let lacks_record = entry.record_state == RecordState::Unknown;
         self.count(id.index);
         if let Some(number) = last_number {
             self.raise_checkpoint(&id, number);
@@ -348,6 +371,11 @@ impl Members {
         let entry = self.at(id.index)?;
         let status = entry.status;
         let has_moved = entry.endpoints() != old_endpoints;
+        let events = if changes_who_is_up && status.is_up() && lacks_record {
+            self.await_record(id.index, old_view, now)
+        } else {
+            self.publish(id.index, old_view)
+        };
         Some(StatusChange {
             id,
             status,
@@ -355,22 +383,22 @@ impl Members {
             previous_state,
             previous,
             has_moved,
-            changes_who_is_up: old_session != id.session || was_up != status.is_up(),
+            changes_who_is_up,
             is_new_process,
-            events: self.publish(id.index, old_view, now),
+            events,
         })
     }
 
     /// A member says that these of its endpoints come first. Returns what users are told of it.
-    pub(crate) fn follow(&mut self, id: &Id, firsts: &Endpoints, now: Instant) -> Vec<Event> {
+    pub(crate) fn follow(&mut self, id: &Id, firsts: &Endpoints) -> Vec<Event> {
         let Some(entry) = self.exactly(id) else { return Vec::new() };
         let mut endpoints = entry.endpoints();
         endpoints.follow(firsts);
-        self.set_endpoints(id, endpoints, now)
+        self.set_endpoints(id, endpoints)
     }
 
     /// A member names all its endpoints. Returns what users are told of it.
-    pub(crate) fn set_endpoints(&mut self, id: &Id, all: Endpoints, now: Instant) -> Vec<Event> {
+    pub(crate) fn set_endpoints(&mut self, id: &Id, all: Endpoints) -> Vec<Event> {
         let Some(entry) = self.exactly(id) else { return Vec::new() };
         if entry.endpoints() == all || all.is_empty() {
             return Vec::new();
@@ -382,7 +410,7 @@ impl Members {
         {
             entry.endpoints_state = EndpointsState::Moved;
         }
-        self.publish(id.index, old_view, now)
+        self.publish(id.index, old_view)
     }
 
     /// The endpoints of a member are those of its present incarnation.
@@ -413,43 +441,38 @@ impl Members {
     }
 
     /// Users may know the path of a member now. Returns what they are told.
-    pub(crate) fn publish_path(&mut self, id: &Id, now: Instant) -> Vec<Event> {
-        self.publish_addresses(id, now, |all| all.published_path = all.path)
+    pub(crate) fn publish_path(&mut self, id: &Id) -> Vec<Event> {
+        self.publish_addresses(id, |all| all.published_path = all.path)
     }
 
     /// A member has answered at this address. Returns what users are told.
-    pub(crate) fn verify_address(&mut self, id: &Id, addr: SocketAddr, now: Instant) -> Vec<Event> {
+    pub(crate) fn verify_address(&mut self, id: &Id, addr: SocketAddr) -> Vec<Event> {
         let first = self.exactly(id).and_then(|entry| entry.endpoints().of_family(addr));
         if addr.is_ipv4() || first != Some(addr) {
             return Vec::new();
         }
-        self.publish_addresses(id, now, |all| all.is_ipv6_verified = true)
+        self.publish_addresses(id, |all| all.is_ipv6_verified = true)
     }
 
     /// A member has answered this node directly. Returns what users are told.
-    pub(crate) fn set_reachable(&mut self, id: &Id, now: Instant) -> Vec<Event> {
+    pub(crate) fn set_reachable(&mut self, id: &Id) -> Vec<Event> {
         if !self.exactly(id).is_some_and(Entry::is_unreachable) {
             return Vec::new();
         }
-        self.publish_addresses(id, now, |all| all.is_unreachable = false)
+        self.publish_addresses(id, |all| all.is_unreachable = false)
     }
 
     /// A member has answered at none of its addresses. Returns what users are told.
-    pub(crate) fn set_unreachable(&mut self, id: &Id, now: Instant) -> Vec<Event> {
-        self.publish_addresses(id, now, |all| all.is_unreachable = true)
+    pub(crate) fn set_unreachable(&mut self, id: &Id) -> Vec<Event> {
+        self.publish_addresses(id, |all| all.is_unreachable = true)
     }
 
     /// Changes the addresses of a member, and returns what users are told of it.
-    fn publish_addresses(
-        &mut self,
-        id: &Id,
-        now: Instant,
-        change: impl FnOnce(&mut AddressSet),
-    ) -> Vec<Event> {
+    fn publish_addresses(&mut self, id: &Id, change: impl FnOnce(&mut AddressSet)) -> Vec<Event> {
         let Some(entry) = self.exactly(id) else { return Vec::new() };
         let old_view = self.view(entry);
         self.change_addresses(id, change);
-        self.publish(id.index, old_view, now)
+        self.publish(id.index, old_view)
     }
 
     /// A datagram of a member came from an address at which it has not answered.
@@ -472,7 +495,7 @@ impl Members {
     }
 
     /// Changes an entry, and counts it as what it is then.
-    fn change(&mut self, index: Index, change: impl FnOnce(&mut Entry)) {
+    pub(super) fn change(&mut self, index: Index, change: impl FnOnce(&mut Entry)) {
         self.uncount(index);
         if let Some(entry) = self.at_mut(index) {
             change(entry);
@@ -480,26 +503,38 @@ impl Members {
         self.count(index);
     }
 
-    /// Counts a member, if it is up.
+    /// Counts a member. Of a member that is not up, only the record counts.
     fn count(&mut self, index: Index) {
-        let Some(entry) = self.at(index).filter(|entry| entry.is_up()) else { return };
+        let Some(entry) = self.at(index) else { return };
+        let memory = entry.record_memory();
+        if !entry.is_up() {
+            self.departed_record_memory += memory;
+            return;
+        }
         let hash = entry.hash();
         let session = entry.session;
         let progress = self.progress(entry);
         let answered = usize::from(entry.has_answered);
         self.up += 1;
+        self.up_record_memory += memory;
         self.answered += answered;
         self.digests.add(hash, session, progress);
     }
 
-    /// Takes a member out of all counts, if it is up.
+    /// Takes a member out of all counts.
     fn uncount(&mut self, index: Index) {
-        let Some(entry) = self.at(index).filter(|entry| entry.is_up()) else { return };
+        let Some(entry) = self.at(index) else { return };
+        let memory = entry.record_memory();
+        if !entry.is_up() {
+            self.departed_record_memory -= memory;
+            return;
+        }
         let hash = entry.hash();
         let session = entry.session;
         let progress = self.progress(entry);
         let answered = usize::from(entry.has_answered);
         self.up -= 1;
+        self.up_record_memory -= memory;
         self.answered -= answered;
         self.digests.subtract(hash, session, progress);
     }
@@ -526,23 +561,19 @@ impl Members {
         self.count(id.index);
         true
     }
-
-    /// A member has another record. Returns what users are told of it.
-    pub(crate) fn update_record(&mut self, id: &Id, published: Arc<Published>) -> Option<Event> {
-        self.change(id.index, |entry| entry.record = Some(published));
-        let view = self.view(self.at(id.index)?)?;
-        if view.state.is_up() { Some(Event::Updated(view)) } else { None }
-    }
 }
 
 /// What users see.
 impl Members {
     /// Returns the view of a member that users saw last; none if it was never up.
     pub(crate) fn view(&self, entry: &Entry) -> Option<MemberView> {
+        if entry.is_record_awaited() {
+            return self.awaited.view_before(entry.index);
+        }
         let state = entry.shown?;
         let record = match &entry.record {
-            Some(known) if state.is_up() => Arc::clone(&known.record),
-            _ => Record::nothing(),
+            Some(known) => Arc::clone(&known.record),
+            None => Record::nothing(),
         };
         let down_cause = if state == MemberState::Down { self.cause(entry).cloned() } else { None };
         Some(MemberView {
@@ -561,13 +592,15 @@ impl Members {
             down_cause,
             since: entry.since,
             record,
+            is_record_known: entry.record_state == RecordState::Known,
+            is_local: false,
         })
     }
 
     /// The kernel of a suspect answers. Returns the event if that is new.
     pub(crate) fn set_busy(&mut self, id: &Id) -> Option<Event> {
         let entry = self.at_mut(id.index)?;
-        if entry.is_busy || entry.shown != Some(MemberState::Suspect) {
+        if entry.is_busy || entry.is_record_awaited() || entry.shown != Some(MemberState::Suspect) {
             return None;
         }
         entry.is_busy = true;
@@ -575,22 +608,17 @@ impl Members {
     }
 
     /// Publishes a member as it is now. Returns the events that lead there from what users saw before.
-    fn publish(&mut self, index: Index, old_view: Option<MemberView>, now: Instant) -> Vec<Event> {
+    pub(super) fn publish(&mut self, index: Index, old_view: Option<MemberView>) -> Vec<Event> {
         let Some(entry) = self.at_mut(index) else { return Vec::new() };
+        if entry.is_record_awaited() {
+            return Vec::new();
+        }
         let state = entry.status.shown();
-        // Neither counts nor digests depend on these two.
-        entry.since = now;
         if old_view.is_none() && !state.is_up() {
             // Users have never seen the member up, so its end is no event.
             return Vec::new();
         }
         entry.shown = Some(state);
-        if let Some(old) = &old_view
-            && old.session == entry.session
-            && old.state.is_up() == state.is_up()
-        {
-            entry.since = old.since;
-        }
         let view = self.at(index).and_then(|entry| self.view(entry));
         let Some(view) = view else { return Vec::new() };
         events(old_view, view)

@@ -125,7 +125,7 @@ fn published_view_follows_reported_events() {
         Some((MemberState::Alive, id.session, Endpoints::default(), at(1)))
     );
     let moved = Endpoints::one("10.0.0.1:1".parse().expect("valid"));
-    assert!(matches!(members.follow(&id, &moved, at(2))[..], [Event::Updated(_)]));
+    assert!(matches!(members.follow(&id, &moved)[..], [Event::Updated(..)]));
     let next = Id { session: Session::from_u64(6), ..id };
     let change = members.apply(next, alive, Details::default(), at(3)).expect("it is newer");
     assert!(
@@ -207,13 +207,13 @@ proptest! {
             match step {
                 0 => _ = apply(&mut members, id, MemberState::Alive, 0),
                 1 => _ = apply(&mut members, id, MemberState::Down, 0),
-                2 => _ = members.follow(&id, &Endpoints::one(([10, 0, 0, 1], 1).into()), at(0)),
+                2 => _ = members.follow(&id, &Endpoints::one(([10, 0, 0, 1], 1).into())),
                 3 => _ = apply(&mut members, id, MemberState::Alive, 1),
                 4 => members.note_answer(&id),
                 5 => {
                     let version = members.at(index).map_or(0, Entry::version) + n;
-                    let (record, encoded) = (Record::nothing(), [].into());
-                    members.update_record(&id, Published { version, record, encoded }.into());
+                    let published = Published::new(version, Record::nothing(), vec![0; n as usize]);
+                    members.set_record(&id, Some(published.into()), at(0));
                     members.raise_checkpoint(&id, n);
                 }
                 _ => members.remove(index),
@@ -221,6 +221,8 @@ proptest! {
             let up = || members.iter().filter(|entry| entry.is_up());
             assert_eq!(members.up(), up().count());
             assert_eq!(members.answered(), up().filter(|entry| entry.has_answered).count());
+            assert_eq!(members.record_memory_of_up(), up().map(Entry::record_memory).sum());
+            assert_eq!(members.record_memory(), members.iter().map(Entry::record_memory).sum());
             let mut digests = Digests::default();
             for entry in up() {
                 digests.add(entry.hash(), entry.id().session, members.progress(entry));

@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use super::Node;
 use crate::types::{LAST_INCARNATION, canonical};
-use crate::{Endpoints, Event, Output};
+use crate::{Change, Endpoints};
 
 impl Node {
     /// A contact sees this node at this address, or has dialled it there. Of guessed endpoints, the first one that a
@@ -80,7 +80,7 @@ impl Node {
             // As if somebody had suspected this node.
             self.raise_incarnation_above(self.local.incarnation);
         }
-        self.output(Output::Event(Event::SelfUpdated(self.local())));
+        self.publish_own_changes(vec![Change::Addresses]);
     }
 
     /// The address that peers know stays the first as long as this host has it. If it is lost, a new one of the same network

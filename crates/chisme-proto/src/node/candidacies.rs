@@ -1,7 +1,7 @@
 //! Connects the candidacies of `leases` to the application's commands, and to this node's record.
 
 use super::{Node, Phase};
-use crate::{CandidacyCommand, CandidacyError, CandidacyId, Event, Output, Participant, Subject};
+use crate::{CandidacyCommand, CandidacyError, CandidacyId, Change, Output, Participant, Subject};
 
 impl Node {
     pub(super) fn handle_candidacy_command(&mut self, id: CandidacyId, command: CandidacyCommand) {
@@ -24,6 +24,6 @@ impl Node {
 
     pub(super) fn announce(&mut self, subject: Subject, participant: Option<Participant>) {
         self.run(|components, cx| components.metadata.announce(subject, participant, cx));
-        self.output(Output::Event(Event::SelfUpdated(self.local())));
+        self.publish_own_changes(vec![Change::Candidacies]);
     }
 }

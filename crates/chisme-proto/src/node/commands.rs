@@ -3,10 +3,10 @@
 use super::{Node, Phase};
 use crate::context::Spread;
 use crate::membership::Churn;
-use crate::types::{NameHash, Status};
+use crate::types::{Flags, NameHash, Status};
 use crate::wire::Update;
 use crate::{
-    Command, Event, Identity, MemberState, NodeName, Output, PublishError, RecordEdit, RequestId,
+    Command, Identity, MemberState, NodeName, Output, PublishError, RecordEdit, RequestId,
 };
 
 impl Node {
@@ -72,10 +72,11 @@ impl Node {
     }
 
     fn edit_record(&mut self, request: RequestId, edit: RecordEdit) {
+        let old = self.components.metadata.own();
         let result = self.run(|components, cx| components.metadata.edit(edit, cx));
         if result == Ok(true) {
             self.update_claims();
-            self.output(Output::Event(Event::SelfUpdated(self.local())));
+            self.publish_own_changes(self.components.metadata.own().changes_since(&old));
         }
         self.output(Output::RecordEdited { request, result: result.map(drop) });
     }
@@ -88,11 +89,12 @@ impl Node {
             }
             let alive = Status::new(MemberState::Alive, 0);
             let update = Update::new(member.name.clone(), member.session, member.endpoints, alive);
+            let update = update.with_flags(Flags { has_record: false, accepts_lifelines: true });
             if !self.admits_assumed(&update) {
                 self.counters.updates_withheld += 1;
                 continue;
             }
-            let id = self.accept_update(&update, Spread::No);
+            let id = self.accept_update(&update, None, Spread::No);
             self.members.note_answer(&id);
             if let Some(entry) = self.members.at(id.index)
                 && let Some(path) = self.local.address_of(entry)
@@ -102,6 +104,7 @@ impl Node {
         }
         // These members have not joined just now.
         self.members.churn = Churn::default();
+        self.stop_awaiting_members();
         self.run(|components, cx| components.anti_entropy.postpone_round(cx));
     }
 

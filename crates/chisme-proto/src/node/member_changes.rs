@@ -11,8 +11,14 @@ use crate::wire::Update;
 use crate::{DownCause, Endpoints, Event, MemberState, Output, Reachability};
 
 impl Node {
-    /// Applies an update that admission has accepted.
-    pub(super) fn accept_update(&mut self, update: &Update, spread: Spread) -> Id {
+    /// Applies an update that admission has accepted. `reporter` is the member that has sent it,
+    /// unless that is the member itself.
+    pub(super) fn accept_update(
+        &mut self,
+        update: &Update,
+        reporter: Option<Id>,
+        spread: Spread,
+    ) -> Id {
         let id = match self.members.find(update.hash()) {
             Some(entry) => Id { session: update.session, index: entry.id().index },
             None => self.members.insert(update.name.clone(), update.session, update.endpoints),
@@ -21,6 +27,8 @@ impl Node {
             endpoints: Some(update.endpoints),
             cause: update.cause().cloned(),
             last_number: update.last_number(),
+            flags: Some(update.flags),
+            reporter,
         };
         self.apply_update(id, update.status(), details, spread);
         id
@@ -46,6 +54,7 @@ impl Node {
         details: Details,
         spread: Spread,
     ) {
+        let reporter = details.reporter.unwrap_or(id);
         let Some(mut change) = self.members.apply(id, status, details, self.now) else { return };
         if !change.was_up && status.is_up() && self.members.up() > self.config.max_members {
             self.note_over_limit();
@@ -53,6 +62,7 @@ impl Node {
         let events = std::mem::take(&mut change.events);
         self.publish(events);
         self.run(|components, cx| components.on_change(&change, spread, cx));
+        self.follow_record(&change, reporter);
         if change.has_moved || change.changes_who_is_up {
             self.check_new_addresses(id);
         }
@@ -85,7 +95,7 @@ impl Node {
 
     /// A member names all its endpoints.
     pub(super) fn set_endpoints(&mut self, id: &Id, all: Endpoints) {
-        let events = self.members.set_endpoints(id, all, self.now);
+        let events = self.members.set_endpoints(id, all);
         self.publish_move(*id, events);
     }
 
@@ -126,7 +136,7 @@ impl Node {
 
     /// Tells users at which address a member answers.
     pub(super) fn publish_path(&mut self, id: &Id) {
-        let events = self.members.publish_path(id, self.now);
+        let events = self.members.publish_path(id);
         self.publish(events);
     }
 }

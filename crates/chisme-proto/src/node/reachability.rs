@@ -28,7 +28,7 @@ impl Node {
 
     pub(super) fn answered_directly(&mut self, id: &Id) {
         self.components.reachability.answered(id);
-        let events = self.members.set_reachable(id, self.now);
+        let events = self.members.set_reachable(id);
         self.publish(events);
     }
 
@@ -41,7 +41,7 @@ impl Node {
                 continue;
             }
             if check.is_over() {
-                let events = self.members.set_unreachable(&id, self.now);
+                let events = self.members.set_unreachable(&id);
                 self.publish(events);
             }
             self.run(|components, cx| {

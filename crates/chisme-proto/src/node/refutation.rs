@@ -70,7 +70,6 @@ impl Node {
         self.run(|components, cx| {
             components.swim.restart(cx);
             components.broadcast.spread_own_update(cx);
-            components.metadata.start(cx);
             components.pubsub.restart(cx);
             components.anti_entropy.view_changed(cx);
             components.join.restart(cx);

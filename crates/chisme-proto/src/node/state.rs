@@ -1,28 +1,84 @@
-//! Decides the state of this node: joining, first, joined or cut off.
+//! Decides the state of this node, and whether it is ready.
+//!
+//! The components count the node as joined as soon as a member answers. Users see it as joining
+//! until it also has the member list, and the records of these members.
 
-use super::Node;
-use crate::context::Spread;
-use crate::membership::Details;
+use std::time::Duration;
+
+use super::{Node, Phase};
+use crate::context::{Spread, Timer};
+use crate::membership::{Details, SyncState};
 use crate::types::{Id, Status};
-use crate::{Connectivity, NodeState, NotReady, Output};
+use crate::{Connectivity, NodeState, NotReady};
+
+/// How long a node that has met a member waits for a complete member list.
+const MEMBER_LIST_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Node {
-    /// Returns the state of this node, and when it last heard from a member.
+    /// Returns the state of this node, and when it last heard from a member. Any input may change
+    /// the state.
     pub fn reach(&self) -> Connectivity {
-        let state = self.local.state;
-        let is_member = state.has_joined();
+        let is_member = self.local.state.has_joined();
+        let not_ready = self.not_ready();
+        let state = match not_ready {
+            None => self.local.state,
+            Some(NotReady::Stopped) => NodeState::Stopped,
+            Some(_) => NodeState::Joining,
+        };
         Connectivity {
             last_heard: is_member.then_some(self.local.health.last_heard()),
             state,
+            state_since: self.local.state_since,
             is_refused: self.components.join.was_refused && !is_member,
-            is_synced: self.local.is_synced,
-            not_ready: if state == NodeState::Joining { self.awaited() } else { None },
+            not_ready,
+        }
+    }
+
+    fn not_ready(&self) -> Option<NotReady> {
+        if self.phase != Phase::Running {
+            return Some(NotReady::Stopped);
+        }
+        if self.local.state == NodeState::Joining {
+            return self.awaited();
+        }
+        match self.local.sync {
+            SyncState::Done => None,
+            _ if self.members.up() == 0 => self.awaited(),
+            _ => Some(NotReady::Syncing),
         }
     }
 
     /// Follows the evidence, after each input.
     pub(super) fn update_state(&mut self) {
         self.set_state(self.present_state());
+        if self.local.state != NodeState::Joining {
+            self.update_sync();
+        }
+    }
+
+    fn update_sync(&mut self) {
+        match self.local.sync {
+            // The node is the first, or its contacts have gone before they listed the members.
+            SyncState::AwaitsMembers if self.members.up() == 0 => {
+                self.timers.clear(Timer::MemberList);
+                if self.awaited().is_none() {
+                    self.local.sync = SyncState::Done;
+                }
+            }
+            SyncState::AwaitsMembers => {
+                self.timers.set_earlier(Timer::MemberList, self.now + MEMBER_LIST_TIMEOUT);
+            }
+            SyncState::AwaitsRecords(listed) if self.members.awaits_record_since(listed) => {}
+            SyncState::AwaitsRecords(_) | SyncState::Done => self.local.sync = SyncState::Done,
+        }
+    }
+
+    /// The node has the member list, or has waited for it long enough.
+    pub(super) fn stop_awaiting_members(&mut self) {
+        if self.local.awaits_member_list() {
+            self.timers.clear(Timer::MemberList);
+            self.local.sync = SyncState::AwaitsRecords(self.now);
+        }
     }
 
     fn present_state(&self) -> NodeState {
@@ -51,7 +107,7 @@ impl Node {
     fn set_state(&mut self, state: NodeState) {
         let old = std::mem::replace(&mut self.local.state, state);
         if old != state {
-            self.output(Output::StateChanged(state));
+            self.local.state_since = self.now;
             self.run(|components, cx| components.pubsub.on_state(old, cx));
         }
     }
@@ -66,7 +122,7 @@ impl Node {
         for (id, status) in members {
             self.apply_update(id, status, Details::default(), Spread::No);
         }
-        self.local.is_synced = false;
+        self.local.sync = SyncState::AwaitsMembers;
         self.set_state(NodeState::Joining);
     }
 }

@@ -12,6 +12,7 @@ impl Node {
         let Some(late) = self.timers.shift_if_late(self.now) else { return false };
         self.counters.freezes += 1;
         self.local.health.note_stop(late);
+        self.members.restart_record_timeouts(self.now);
         if late >= LONG_STALL_THRESHOLD {
             // The others may have moved. After each short stop, a look-up would make an overloaded host slower.
             self.timers.set_earlier(Timer::Seeds, self.now);
@@ -56,6 +57,9 @@ impl Node {
                 self.run(|components, cx| components.anti_entropy.pages_due(index, cx));
             }
             Timer::Record => self.publish_record(),
+            Timer::AwaitedRecords => self.end_overdue_waits(),
+            Timer::Retention => self.drop_expired_records(),
+            Timer::MemberList => self.stop_awaiting_members(),
             Timer::Fetch => self.run(Components::send_requests),
             Timer::Publish => self.run(|components, cx| components.pubsub.publish_due(cx)),
             Timer::Checkpoint => self.announce_checkpoint(),

@@ -1,15 +1,14 @@
-//! Records and messages: hands their fragments to `transfer`, and complete content to the member table or to `pubsub`.
+//! Records and messages: hands their fragments to `transfer`, and complete content to `records` or
+//! to `pubsub`.
 
-use super::{Components, Node};
+use super::{Components, Node, records};
 use crate::context::{Context, Spread};
-use crate::gossip::transfer::{self, Content};
+use crate::gossip::record_history::RecordHistory;
+use crate::gossip::transfer::Content;
 use crate::membership::Peer;
 use crate::pubsub::PubSub;
 use crate::types::Id;
-use crate::wire::{
-    Checkpoint, ContentId, ContentKind, Fragment, Item, Malformed, Origin, Published, Request,
-    SyncRow,
-};
+use crate::wire::{Checkpoint, ContentId, ContentKind, Fragment, Item, Origin, Request, SyncRow};
 
 /// The limit of fragments that answer one datagram. The member asks again for the rest.
 const MAX_ANSWER_FRAGMENTS: usize = 256;
@@ -25,8 +24,13 @@ impl Node {
         let origin = sender.origin();
         let mut replies = Vec::new();
         for item in items {
-            if item.subject().is_some_and(|id| self.is_forged(&id)) {
-                return self.abandon_session();
+            if let Some(id) = item.subject() {
+                if self.is_forged(&id) {
+                    return self.abandon_session();
+                }
+                if id.kind != ContentKind::Message {
+                    self.refuse_if_full(id.origin);
+                }
             }
             match item {
                 Item::New(fragment) => {
@@ -43,7 +47,7 @@ impl Node {
                     self.fetch(id, from, Spread::Yes);
                     self.acknowledge(&id, origin, &mut replies);
                 }
-                Item::Request(request) => self.answer_request(&request, &mut replies),
+                Item::Request(request) => self.answer_request(request, from, &mut replies),
                 Item::Ack(number) => {
                     self.run(|components, cx| components.pubsub.acknowledged(number, from, cx));
                 }
@@ -66,7 +70,7 @@ impl Node {
             return self.abandon_session();
         }
         if progress.version > 0 {
-            self.fetch(record, from, Spread::No);
+            self.fetch_record(origin, progress.version, from, Spread::No);
         }
         if progress.checkpoint > 0 {
             let name = update.name.clone();
@@ -79,7 +83,7 @@ impl Node {
     /// Returns whether `id` has a version or number of this node that this node has not used.
     fn is_forged(&self, id: &ContentId) -> bool {
         let last_used = match id.kind {
-            ContentKind::Record => self.local.progress.version,
+            ContentKind::Record | ContentKind::Delta => self.local.progress.version,
             ContentKind::Message => self.components.pubsub.last_number(),
         };
         id.origin == self.local.origin() && id.number > last_used
@@ -93,9 +97,9 @@ impl Node {
         self.start_session_above(self.local.session);
     }
 
-    fn fetch(&mut self, id: ContentId, from: Id, spread: Spread) {
+    pub(super) fn fetch(&mut self, id: ContentId, from: Id, spread: Spread) {
         self.run(|components, cx| {
-            if is_needed(&id, &components.pubsub, cx) {
+            if is_needed(&id, &components.pubsub, &components.record_history, cx) {
                 components.transfer.fetch(id, from, spread, cx);
             }
         });
@@ -104,41 +108,31 @@ impl Node {
     fn handle_fragment(&mut self, fragment: Fragment, from: Id, spread: Spread) {
         let id = fragment.id;
         let content = self.run(|components, cx| {
-            if !is_needed(&id, &components.pubsub, cx) {
+            if !is_needed(&id, &components.pubsub, &components.record_history, cx) {
                 return None;
             }
             components.transfer.add(fragment, from, spread, cx)
         });
-        let Some(Content { bytes, spread }) = content else { return };
-        let items = if spread == Spread::Yes { Item::broadcast_of(id, &bytes) } else { Vec::new() };
-        let result = match id.kind {
-            ContentKind::Record => self.add_record(&id, bytes),
-            ContentKind::Message => {
-                self.run(|components, cx| components.pubsub.add(id, bytes, from, cx))
-            }
-        };
-        if result.is_err() {
-            self.counters.transfers_refused += 1;
-        } else if !items.is_empty() {
-            self.run(|components, cx| components.broadcast.spread_items(items, cx));
+        let Some(content) = content else { return };
+        match id.kind {
+            ContentKind::Record => self.add_record(id, content, from),
+            ContentKind::Delta => self.add_delta(id, content, from),
+            ContentKind::Message => self.add_message(id, content, from),
         }
     }
 
-    fn add_record(&mut self, id: &ContentId, bytes: Vec<u8>) -> Result<(), Malformed> {
-        let published = match &self.config.shared_records {
-            Some(shared) => shared.read(id, bytes)?,
-            None => Published::read(id.number, bytes)?,
-        };
-        let Some(entry) = self.members.find(id.origin.hash) else { return Ok(()) };
-        let owner = entry.id();
-        let had_services = entry.has_services();
-        let event = self.members.update_record(&owner, published);
-        self.components.anti_entropy.note_change(self.now);
-        self.publish(event);
-        if !had_services {
-            self.check_new_addresses(owner);
+    fn add_message(&mut self, id: ContentId, Content { bytes, spread, .. }: Content, from: Id) {
+        let items = if spread == Spread::Yes { Item::broadcast_of(id, &bytes) } else { Vec::new() };
+        match self.run(|components, cx| components.pubsub.add(id, bytes, from, cx)) {
+            Ok(()) => self.broadcast_items(items),
+            Err(_) => self.counters.transfers_refused += 1,
         }
-        Ok(())
+    }
+
+    pub(super) fn broadcast_items(&mut self, items: Vec<Item>) {
+        if !items.is_empty() {
+            self.run(|components, cx| components.broadcast.spread_items(items, cx));
+        }
     }
 
     /// Confirms a message that has come from its own sender, if this node has all of it and can pass it on.
@@ -152,35 +146,15 @@ impl Node {
         }
     }
 
-    fn answer_request(&self, request: &Request, replies: &mut Vec<Item>) {
+    fn answer_request(&mut self, request: Request, from: Id, replies: &mut Vec<Item>) {
         if replies.len() >= MAX_ANSWER_FRAGMENTS {
             return;
         }
-        let id = request.id;
-        match id.kind {
-            ContentKind::Message => {
-                if let Some(bytes) = self.components.pubsub.content(&id) {
-                    replies.extend(transfer::answer(request, id, bytes));
-                }
-            }
-            ContentKind::Record => {
-                if let Some(record) = self.record_of(id.origin)
-                    && record.version >= id.number
-                {
-                    let id = ContentId::record(id.origin, record.version);
-                    replies.extend(transfer::answer(request, id, &record.encoded));
-                }
-            }
+        if request.id.kind != ContentKind::Message {
+            replies.extend(self.answer_record_request(request, from));
+        } else if let Some(bytes) = self.components.pubsub.content(&request.id) {
+            replies.extend(request.answer(request.id, bytes));
         }
-    }
-
-    /// Returns the record of this node, or of a member that is up.
-    fn record_of(&self, origin: Origin) -> Option<&Published> {
-        if origin == self.local.origin() {
-            return self.components.metadata.published();
-        }
-        let owner = self.members.in_session(origin.hash, origin.session)?;
-        if owner.is_up() { owner.record.as_deref() } else { None }
     }
 
     fn handle_checkpoint(&mut self, checkpoint: Checkpoint, from: Id, spread: Spread) {
@@ -195,8 +169,7 @@ impl Node {
         }
         self.components.anti_entropy.note_checkpoint(self.now);
         if spread == Spread::Yes {
-            let items = vec![Item::Checkpoint(checkpoint)];
-            self.run(|components, cx| components.broadcast.spread_items(items, cx));
+            self.broadcast_items(vec![Item::Checkpoint(checkpoint)]);
         }
     }
 
@@ -207,11 +180,6 @@ impl Node {
         }
     }
 
-    pub(super) fn publish_record(&mut self) {
-        self.local.progress.version = self.run(|components, cx| components.metadata.publish(cx));
-        self.components.anti_entropy.note_change(self.now);
-    }
-
     pub(super) fn announce_checkpoint(&mut self) {
         self.local.progress.checkpoint =
             self.run(|components, cx| components.pubsub.announce_checkpoint(cx));
@@ -220,17 +188,14 @@ impl Node {
 
 impl Components {
     pub(super) fn send_requests(&mut self, cx: &mut Context<'_>) {
-        self.transfer.due(|id, cx| is_needed(id, &self.pubsub, cx), cx);
+        self.transfer.due(|id, cx| is_needed(id, &self.pubsub, &self.record_history, cx), cx);
     }
 }
 
 /// Returns whether this node lacks a record or message of another member, and has a use for it.
-fn is_needed(id: &ContentId, pubsub: &PubSub, cx: &Context<'_>) -> bool {
+fn is_needed(id: &ContentId, pubsub: &PubSub, history: &RecordHistory, cx: &Context<'_>) -> bool {
     match id.kind {
-        ContentKind::Record => {
-            let owner = cx.members.in_session(id.origin.hash, id.origin.session);
-            owner.is_some_and(|owner| owner.version() < id.number)
-        }
+        ContentKind::Record | ContentKind::Delta => records::is_needed(id, history, cx),
         ContentKind::Message => pubsub.needs(id, cx),
     }
 }

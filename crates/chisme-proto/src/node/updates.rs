@@ -5,8 +5,8 @@
 use super::Node;
 use crate::context::Spread;
 use crate::detector::verifier::Evidence;
-use crate::membership::Peer;
 use crate::membership::admission::Verdict;
+use crate::membership::{Entry, Peer};
 use crate::types::Id;
 use crate::wire::{SyncBody, SyncPage, Update, parse_updates};
 use crate::{DownReason, MemberState, Rejection};
@@ -145,7 +145,8 @@ impl Node {
             };
             return self.run(|components, cx| components.verifier.handle(id, evidence, cx));
         }
-        self.accept_update(update, spread);
+        let reporter = self.members.in_session(by.hash, by.session).map(Entry::id);
+        self.accept_update(update, reporter, spread);
     }
 
     /// A Down without a reporter was detected by its sender. Returns the update with the name of that sender.
@@ -175,7 +176,7 @@ impl Node {
     pub(super) fn accept_reported_session(&mut self, update: &Update) {
         let verdict = self.admission().check_unverified(update);
         if self.admit_or_verify(update, verdict) {
-            self.accept_update(update, Spread::Yes);
+            self.accept_update(update, None, Spread::Yes);
         }
     }
 

@@ -8,25 +8,26 @@
 //! | `publish` | the messages of this node: waiting, retransmission, confirmation, checkpoints |
 //! | `streams` | the messages of others: order, gaps, departed senders |
 //! | `missed` | when subscribers receive `Missed` |
-//! | `log` | the last messages of all senders |
 
-mod log;
 mod missed;
 mod publish;
 mod streams;
 
+use crate::content_log::ContentLog;
 use crate::context::Context;
 use crate::membership::StatusChange;
 use crate::wire::{ContentId, message_from_bytes};
 use crate::{Message, NodeName, NodeState, Output, Received, Usage};
-use log::Log;
 use missed::{Doubt, Missed};
 use publish::Outbox;
 use streams::Streams;
 
+/// The limit of the messages of all senders that are kept, in bytes.
+const MAX_LOG_BYTES: usize = 1024 * 1024;
+
 #[derive(Debug, Default)]
 pub(crate) struct PubSub {
-    log: Log,
+    log: ContentLog<MAX_LOG_BYTES>,
     outbox: Outbox,
     streams: Streams,
     missed: Missed,
@@ -35,7 +36,7 @@ pub(crate) struct PubSub {
 impl PubSub {
     pub(crate) fn usage(&self, member_places: usize) -> [Usage; 4] {
         let [streams, departures] = self.streams.usage(member_places);
-        [self.log.usage(), self.outbox.usage(), streams, departures]
+        [self.log.usage("message_bytes"), self.outbox.usage(), streams, departures]
     }
 
     /// Returns the bytes of a message, if this node has it.

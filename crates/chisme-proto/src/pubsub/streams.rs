@@ -163,9 +163,18 @@ impl PubSub {
         self.advance(origin, checkpoint.number, from, cx);
     }
 
+    /// Delivers the messages that have waited for the record of their sender.
+    pub(crate) fn deliver_held(&mut self, member: Id, cx: &mut Context<'_>) {
+        let Some(origin) = cx.members.exactly(&member).map(Entry::origin) else { return };
+        if self.streams.gaps.contains_key(&origin) {
+            self.advance(origin, 0, member, cx);
+        }
+    }
+
     /// A member that was up is down or has left. If it has left, it has said its last number.
     pub(super) fn sender_departed(&mut self, member: Id, cx: &mut Context<'_>) {
         let Some(entry) = cx.members.exactly(&member) else { return };
+        self.deliver_held(member, cx);
         let number = cx.members.progress(entry).checkpoint;
         if number > 0 {
             let checkpoint =
@@ -224,7 +233,7 @@ impl PubSub {
                 self.give_up(oldest, cx);
                 self.streams.all.remove(&oldest);
                 // Otherwise a new stream would deliver them again.
-                self.log.remove_all_of(oldest);
+                self.log.remove_messages_of(oldest);
             }
         }
         let stream =
@@ -241,7 +250,11 @@ impl PubSub {
             cx.timers.set_earlier(Timer::Unannounced, cx.now + ANNOUNCEMENT_TIMEOUT);
         }
         let old_next = stream.next;
-        self.deliver_next(origin, cx);
+        // Readers may look the sender up, so its messages wait for its Up, for up to `GAP_TIMEOUT`.
+        let sender = cx.members.in_session(origin.hash, origin.session);
+        if !sender.is_some_and(Entry::is_record_awaited) {
+            self.deliver_next(origin, cx);
+        }
         let Some(stream) = self.streams.all.get(&origin) else { return };
         if stream.next > stream.last {
             self.streams.gaps.remove(&origin);
@@ -324,7 +337,7 @@ impl PubSub {
         while let Some(stream) = self.streams.all.get_mut(&origin)
             && stream.next <= stream.last
         {
-            let held = self.log.first_of(origin, stream.next..=stream.last);
+            let held = self.log.first_message_of(origin, stream.next..=stream.last);
             stream.next = held.unwrap_or(stream.last + 1);
             self.missed.report(Doubt::Gap, cx);
             self.deliver_next(origin, cx);

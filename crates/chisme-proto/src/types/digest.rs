@@ -167,6 +167,7 @@ pub(crate) struct BucketSet {
 }
 
 impl BucketSet {
+    #[cfg(test)]
     pub(crate) fn is_empty(&self) -> bool {
         self.words == [0; MAX_BUCKETS / 64]
     }

@@ -1,8 +1,10 @@
 //! Plain value types that all other modules share, independent of the wire format and of node state.
 
+mod change;
 pub(crate) mod digest;
 mod down_cause;
 mod endpoints;
+mod flags;
 mod identity;
 mod ids;
 mod lease;
@@ -12,16 +14,21 @@ mod node_state;
 mod numbered;
 mod reachability;
 mod record;
+mod record_limits;
+mod service;
 mod status;
+mod tags;
 mod time;
 mod version;
 
+pub use change::Change;
 pub(crate) use digest::{
     BucketBits, BucketSet, Digest, Digests, Progress, SHORT_DIGESTS_LEN, ShortDigests,
 };
 pub use down_cause::{DownCause, DownReason};
 pub use endpoints::{DEFAULT_PORT, Endpoints, KERNEL_PORT, PORT_SPAN, is_allowed};
 pub(crate) use endpoints::{MAX_EXTRA_ENDPOINTS, canonical, is_usable};
+pub(crate) use flags::Flags;
 pub use identity::{Identity, Session};
 pub use ids::RequestId;
 pub(crate) use ids::{Id, Index, ProbeToken, ShortId};
@@ -37,12 +44,14 @@ pub use node_state::{NodeState, NotReady};
 pub use numbered::UnknownName;
 pub(crate) use numbered::numbered;
 pub use reachability::Reachability;
-pub use record::{
-    MAX_KEY_BYTES, MAX_RECORD_BYTES, MAX_SERVICE_NAME_BYTES, MAX_SERVICE_VERSION_BYTES,
-    MAX_VALUE_BYTES, Record, RecordEdit, RecordError, Service, ServiceStatus,
+pub use record::{Record, RecordEdit};
+pub use record_limits::{
+    MAX_KEY_BYTES, MAX_RECORD_BYTES, MAX_SERVICE_NAME_BYTES, MAX_SERVICE_VERSION_BYTES, RecordError,
 };
-pub(crate) use record::{MAX_PUBLISHED_BYTES, check_service_name};
+pub(crate) use record_limits::{MAX_PUBLISHED_BYTES, check_service_name};
+pub use service::{Service, ServiceStatus, Services};
 pub use status::MemberState;
 pub(crate) use status::{Incarnation, LAST_INCARNATION, Status};
+pub use tags::{Tags, TagsIter};
 pub use time::Instant;
 pub use version::VersionRange;

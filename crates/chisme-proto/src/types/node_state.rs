@@ -8,8 +8,8 @@ numbered! {
     /// The state of a node in relation to its cluster.
     #[derive(Default)]
     pub enum NodeState {
-        /// The node expects other members and has not joined them yet. It may also have been refused, or have lost its name
-        /// to another process.
+        /// The node expects other members and has not joined them yet, or still fetches their tags
+        /// and services. It may also have been refused, or have lost its name to another process.
         #[default]
         Joining = 0 "joining",
         /// The node has had no peer and expects none: it has no seeds, they resolve to no other node, or no node runs at
@@ -19,6 +19,8 @@ numbered! {
         Joined = 2 "joined",
         /// The node is isolated: members are unreachable, and no member answers.
         CutOff = 3 "cut_off",
+        /// The node is leaving the cluster, or has stopped.
+        Stopped = 4 "stopped",
     }
 }
 
@@ -47,6 +49,11 @@ pub enum NotReady {
     /// The previous process of this node had peers, which may still reconnect.
     #[error("the node had peers before its restart and is waiting for them to reconnect")]
     FormerPeers,
+    /// The node has met a member, and waits for the member list and the members' records.
+    #[error(
+        "the node has met its cluster, and is fetching the members with their tags and services"
+    )]
+    Syncing,
     /// A node has refused this one, or another process has its name.
     #[error("the cluster refuses this node: see the log for the reason")]
     Refused,

@@ -8,8 +8,8 @@ use bincode::{BorrowDecode, Encode};
 use super::{Malformed, decode_record, encode, encoded_len};
 use crate::types::check_service_name;
 use crate::{
-    MAX_CANDIDACIES, MAX_RECORD_BYTES, Participant, Record, RecordEdit, RecordError, Service,
-    Subject,
+    MAX_CANDIDACIES, MAX_RECORD_BYTES, Participant, Record, RecordEdit, RecordError, Services,
+    Subject, Tags,
 };
 
 /// A record as its owner published it, and the bytes that are handed on.
@@ -17,14 +17,21 @@ use crate::{
 pub(crate) struct Published {
     pub(crate) version: u64,
     pub(crate) record: Arc<Record>,
-    pub(crate) encoded: Box<[u8]>,
+    pub(crate) encoded: Arc<[u8]>,
+    /// The memory that the record and its encoding take, in bytes.
+    pub(crate) memory_size: usize,
 }
 
 impl Published {
+    pub(crate) fn new(version: u64, record: Arc<Record>, encoded: Vec<u8>) -> Self {
+        let memory_size = record.memory_size() + encoded.len();
+        Self { version, record, encoded: encoded.into(), memory_size }
+    }
+
     /// Reads the bytes of a record, and checks its limits.
     pub(crate) fn read(version: u64, bytes: Vec<u8>) -> Result<Arc<Self>, Malformed> {
         let record = Arc::new(record_from_bytes(&bytes)?);
-        Ok(Arc::new(Self { version, record, encoded: bytes.into() }))
+        Ok(Arc::new(Self::new(version, record, bytes)))
     }
 }
 
@@ -32,7 +39,7 @@ impl Record {
     /// Returns the length of the encoded tags and services, in bytes. The limit is
     /// [`MAX_RECORD_BYTES`].
     pub fn encoded_len(&self) -> usize {
-        encoded_len(&Content::of(self))
+        encoded_len(&self.tags) + encoded_len(&self.services.values().as_slice())
     }
 
     /// Validates every name, key and value, and the encoded length.
@@ -58,20 +65,6 @@ impl Record {
     }
 }
 
-/// The tags and services of a record, as its bytes have them.
-#[derive(Encode, BorrowDecode)]
-#[bincode(crate = "crate::wire::codec")]
-struct Content {
-    tags: BTreeMap<String, String>,
-    services: Vec<Service>,
-}
-
-impl Content {
-    fn of(record: &Record) -> Self {
-        Self { tags: record.tags.clone(), services: record.services.values().cloned().collect() }
-    }
-}
-
 #[derive(Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 struct Candidacy {
@@ -82,7 +75,8 @@ struct Candidacy {
 /// Returns the bytes of a record: its tags, its services, and its candidacies if it has any.
 pub(crate) fn record_to_bytes(record: &Record) -> Vec<u8> {
     let mut bytes = Vec::new();
-    encode(&Content::of(record), &mut bytes);
+    encode(&record.tags, &mut bytes);
+    encode(&record.services.values().as_slice(), &mut bytes);
     let mut candidacies = Vec::new();
     for (subject, participant) in &record.candidacies {
         candidacies.push(Candidacy { subject: subject.clone(), participant: *participant });
@@ -95,15 +89,14 @@ pub(crate) fn record_to_bytes(record: &Record) -> Vec<u8> {
 
 /// Reads a record, and checks its limits. Skips what a later version may append.
 pub(crate) fn record_from_bytes(bytes: &[u8]) -> Result<Record, Malformed> {
-    let (Content { tags, services }, rest) = decode_record(bytes)?;
-    let mut record = Record::default().with_tags(tags);
-    for service in services {
-        if record.services.contains_key(&service.id) {
-            return Err(Malformed);
-        }
-        record = record.with_service(service);
+    let (tags, rest) = decode_record::<Tags>(bytes)?;
+    let (services, rest) = decode_record(rest)?;
+    if bytes.len() - rest.len() > MAX_RECORD_BYTES {
+        return Err(Malformed);
     }
-    record.check().map_err(|_| Malformed)?;
+    let mut record = Record::default().with_tags(tags);
+    record.services = Services::from_sorted(services).ok_or(Malformed)?;
+    record.check_fields().map_err(|_| Malformed)?;
     if !rest.is_empty() {
         record.candidacies = read_candidacies(rest)?;
     }

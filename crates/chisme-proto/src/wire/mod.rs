@@ -2,10 +2,12 @@
 //!
 //! From the outside in, a datagram is an `envelope` around `sections`, one of which holds one of the `bodies`. `codec` encodes
 //! the fields. `packer` divides lists among datagrams. `encoded_record` and `encoded_message` have the bytes of a whole record and
-//! a whole message, and `shared_records` caches decoded records.
+//! a whole message, `delta` has the difference between two versions of a record, and
+//! `shared_records` caches decoded records.
 
 mod bodies;
 pub(crate) mod codec;
+mod delta;
 mod encoded_message;
 mod encoded_record;
 pub(crate) mod envelope;
@@ -34,6 +36,7 @@ pub(crate) use bodies::transfer::{
 };
 pub(crate) use bodies::update::{MIN_UPDATE_LEN, Update, parse_updates, write_updates};
 pub(crate) use codec::{Malformed, decode_all, decode_prefix, decode_record, encode, encoded_len};
+pub(crate) use delta::{apply_delta, delta_between};
 pub(crate) use encoded_message::{message_from_bytes, message_to_bytes};
 #[cfg(test)]
 pub(crate) use encoded_record::record_from_bytes;

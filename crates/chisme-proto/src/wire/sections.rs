@@ -3,7 +3,7 @@
 use super::codec::Encode;
 use super::{Body, Kind, Malformed, decode_all, encode, encoded_len, envelope};
 use crate::crypto::TAG_LEN;
-use crate::types::Incarnation;
+use crate::types::{Flags, Incarnation};
 use crate::{Endpoints, KeyId, NodeName};
 
 /// The type of a section.
@@ -29,6 +29,7 @@ pub(crate) struct Sender {
     pub(crate) endpoints: Endpoints,
     /// The sender is alive in this incarnation.
     pub(crate) incarnation: Incarnation,
+    pub(crate) flags: Flags,
 }
 
 impl Body<'_> {

@@ -50,7 +50,7 @@ mod tests {
     use crate::{Record, Session};
 
     fn read(shared: &SharedRecords, version: u64, zone: &str) -> Arc<Published> {
-        let tags = BTreeMap::from([("zone".to_owned(), zone.to_owned())]);
+        let tags = [("zone", zone)].into();
         let bytes = record_to_bytes(&Record::default().with_tags(tags));
         let origin = Origin { hash: NameHash::default(), session: Session::from_u64(7) };
         shared.read(&ContentId::record(origin, version), bytes).expect("valid")
@@ -60,7 +60,7 @@ mod tests {
     fn only_equal_records_are_shared() {
         let shared = SharedRecords::default();
         assert!(Arc::ptr_eq(&read(&shared, 1, "a"), &read(&shared, 1, "a")));
-        assert_eq!(read(&shared, 1, "forged").record.tags["zone"], "forged");
+        assert_eq!(&read(&shared, 1, "forged").record.tags["zone"], "forged");
         assert_eq!(read(&shared, 2, "forged").version, 2);
     }
 }

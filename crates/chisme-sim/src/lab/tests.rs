@@ -260,7 +260,7 @@ fn wrong_view_is_not_live() {
 fn unknown_record_is_not_live() {
     let conceal = |cluster: &mut Simulation| {
         let mut record = Record::default();
-        record.tags.insert("zone".to_owned(), "b".to_owned());
+        record.tags.insert("zone", "b");
         faulty(&mut cluster.world, 3).conceals = Some(record);
     };
     let text = format!("{CALM}\n[config]\nrecord_bytes = 900");

@@ -65,7 +65,7 @@ fn check(view: &View, event: &Event) -> Result<(), String> {
         Event::Up(_) => !state.is_some_and(MemberState::is_up),
         Event::Suspect(_) => state == Some(MemberState::Alive),
         Event::Busy(_) | Event::Recovered(_) => state == Some(MemberState::Suspect),
-        Event::Updated(_) => state == Some(next) && next.is_up(),
+        Event::Updated(_, changes) => state == Some(next) && next.is_up() && !changes.is_empty(),
         Event::Left(_) if state == Some(MemberState::Down) => true,
         _ => state.is_some_and(MemberState::is_up),
     };
@@ -122,7 +122,7 @@ fn compare(view: &View, snapshot: &[MemberView]) -> Result<(), String> {
 pub(crate) mod tests {
     use super::*;
     use chisme_proto::{
-        ClusterName, Config, Cookie, Endpoints, Identity, Instant, KeyRing, Node, Session,
+        Change, ClusterName, Config, Cookie, Endpoints, Identity, Instant, KeyRing, Node, Session,
         StretchedCookie,
     };
 
@@ -142,6 +142,7 @@ pub(crate) mod tests {
         let node = Node::new(config, identity, [1; 32], Instant::default()).expect("valid");
         let mut view = node.local();
         view.state = state;
+        view.is_local = false;
         view
     }
 
@@ -189,9 +190,15 @@ pub(crate) mod tests {
             (Event::Recovered(member(Alive, 1)), [false, false, true, false, false]),
             (Event::Down(member(Down, 1)), [false, true, true, false, false]),
             (Event::Left(member(Left, 1)), [false, true, true, true, false]),
-            (Event::Updated(member(Alive, 1)), [false, true, false, false, false]),
-            (Event::Updated(member(Suspect, 1)), [false, false, true, false, false]),
-            (Event::Updated(member(Down, 1)), [false; 5]),
+            (
+                Event::Updated(member(Alive, 1), vec![Change::Addresses]),
+                [false, true, false, false, false],
+            ),
+            (
+                Event::Updated(member(Suspect, 1), vec![Change::Addresses]),
+                [false, false, true, false, false],
+            ),
+            (Event::Updated(member(Down, 1), vec![Change::Addresses]), [false; 5]),
         ] {
             for (before, allowed) in known.iter().zip(allowed) {
                 let all = [&before[..], std::slice::from_ref(&event)].concat();

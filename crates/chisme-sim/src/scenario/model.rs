@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use chisme_proto::{Config, MAX_VALUE_BYTES, Preset};
+use chisme_proto::{Config, Preset, Tags};
 use serde::{Deserialize, Serialize};
 
 use super::expect::{Expect, Target};
@@ -201,23 +201,18 @@ pub struct Override {
 const LETTERS: [char; 2] = ['x', 'y'];
 
 /// Returns tags with this many bytes of text that differ from those before.
-pub(crate) fn other_tags(
-    before: &BTreeMap<String, String>,
-    bytes: usize,
-) -> BTreeMap<String, String> {
+pub(crate) fn other_tags(before: &Tags, bytes: usize) -> Tags {
     let [first, second] = LETTERS;
-    let has_first = before.values().any(|text| text.starts_with(first));
+    let has_first = before.iter().any(|(_, text)| text.starts_with(first));
     tags_of(bytes, if has_first { second } else { first })
 }
 
 /// Returns tags with this many bytes of text, which consists of one letter.
-fn tags_of(bytes: usize, letter: char) -> BTreeMap<String, String> {
-    let mut tags = BTreeMap::new();
-    for (number, start) in (0..bytes).step_by(MAX_VALUE_BYTES).enumerate() {
-        let length = MAX_VALUE_BYTES.min(bytes - start);
-        tags.insert(format!("text-{number}"), letter.to_string().repeat(length));
+fn tags_of(bytes: usize, letter: char) -> Tags {
+    if bytes == 0 {
+        return Tags::default();
     }
-    tags
+    [("text-0", letter.to_string().repeat(bytes))].into()
 }
 
 /// Defines [`Tuning`]: each setting, its type, and its place in the configuration of a node.

@@ -32,7 +32,7 @@ const MAX_RATE: u32 = 10_000;
 
 /// The maximum size of generated tags, in bytes of text. With keys and lengths they still fit into
 /// a record.
-const MAX_RECORD_BYTES: usize = 16_000;
+const MAX_RECORD_BYTES: usize = 65_000;
 
 /// The step of a wall clock in seconds: at most 50 years, so that it stays after 1970.
 const STEP: RangeInclusive<i64> = -MAX_STEP..=MAX_STEP;

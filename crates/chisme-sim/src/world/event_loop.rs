@@ -289,7 +289,7 @@ impl World {
                 self.notify(|observer, world| observer.published(world, index, request, result));
             }
             // Tests read the state from the node.
-            Output::StateChanged(_) => {}
+            Output::RecordsDropped => {}
             Output::Stopped(reason) => {
                 record.stopped = Some((now, reason));
                 self.end_process(index, ProcessState::Left);

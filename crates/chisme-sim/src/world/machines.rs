@@ -1,10 +1,9 @@
 //! Changes machines, their processes and the links between them.
 
-use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use chisme_proto::{Command, DEFAULT_PORT, Input, RecordEdit, RequestId};
+use chisme_proto::{Command, DEFAULT_PORT, Input, RecordEdit, RequestId, Tags};
 
 use super::disturbance::{Disturbance, DisturbanceId};
 use super::event::Scheduled;
@@ -100,13 +99,13 @@ impl World {
 
     /// Lets a node publish other tags. Its later processes publish them from their start on. Returns false if it does not
     /// run or is frozen.
-    pub(crate) fn publish(&mut self, index: usize, tags: BTreeMap<String, String>) -> bool {
+    pub(crate) fn publish(&mut self, index: usize, tags: Tags) -> bool {
         let host = &mut self.hosts[index];
         if host.process.is_none() || host.is_frozen() {
             return false;
         }
-        host.setup.config.record.tags.clone_from(&tags);
-        let edit = RecordEdit::SetTags(tags);
+        let edit = RecordEdit::SetTags(tags.to_map());
+        host.setup.config.record.tags = tags;
         self.command(index, Command::EditRecord { request: UNTRACKED_REQUEST, edit });
         true
     }

@@ -163,7 +163,7 @@ pub(crate) fn change(event: &Event) -> Option<(&'static str, &MemberView, Member
         Event::Recovered(member) => Some(("recovered", member, MemberState::Alive)),
         Event::Down(member) => Some(("down", member, MemberState::Down)),
         Event::Left(member) => Some(("left", member, MemberState::Left)),
-        Event::Updated(member) => Some(("updated", member, member.state)),
+        Event::Updated(member, _) if !member.is_local => Some(("updated", member, member.state)),
         _ => None,
     }
 }

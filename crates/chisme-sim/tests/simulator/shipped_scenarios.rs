@@ -35,12 +35,12 @@ const MANY: usize = 40;
 /// Trace hashes of a release build. Only a change of the protocol or of a scenario's random choices may
 /// change them. In that case replace them with the hashes that the test prints.
 const HASHES: [(&str, u64, u64); 6] = [
-    ("auth-hostile", 1, 0xffa3_7f14_d741_1226),
-    ("clock-step-back", 2, 0x335a_39bd_ea5e_be28),
-    ("dns-faults", 1, 0xa720_4ed7_7e9b_216e),
-    ("replay-after-restart", 1, 0x938c_bcc9_c210_7219),
-    ("split-half-heal", 2, 0x49b3_67c6_48d7_80cd),
-    ("swizzle-clog", 1, 0xbc3d_7739_6ffd_e693),
+    ("auth-hostile", 1, 0x1b78_d04e_811f_674f),
+    ("clock-step-back", 2, 0x202d_3c74_4ae2_bbe4),
+    ("dns-faults", 1, 0x1763_22b0_2dc4_aaed),
+    ("replay-after-restart", 1, 0x7496_129e_85c8_ffa6),
+    ("split-half-heal", 2, 0x9341_878c_41d5_6e23),
+    ("swizzle-clog", 1, 0x62a5_f108_c793_34d3),
 ];
 
 /// Returns the file of each scenario by its name. Each file is in a folder of `simulations`.

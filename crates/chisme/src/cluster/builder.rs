@@ -80,6 +80,8 @@ pub struct Builder {
     pub(super) record: Record,
     pub(super) max_members: Option<usize>,
     pub(super) forget_after: Option<Duration>,
+    pub(super) record_retention: Option<Duration>,
+    pub(super) max_record_memory: Option<usize>,
     pub(super) lifelines: bool,
     pub(super) had_peers: bool,
     pub(super) require_seeds: bool,
@@ -123,6 +125,8 @@ impl Builder {
             record: Record::default(),
             max_members: None,
             forget_after: None,
+            record_retention: None,
+            max_record_memory: None,
             lifelines: true,
             had_peers: false,
             require_seeds: false,
@@ -212,7 +216,8 @@ impl Builder {
     /// Default: true.
     ///
     /// The node keeps lifelines to three members, and accepts incoming lifelines on the same port
-    /// number as UDP.
+    /// number as UDP. If another program has that TCP port, the node logs a warning, and tells its
+    /// peers not to connect.
     pub const fn lifelines(mut self, lifelines: bool) -> Self {
         self.lifelines = lifelines;
         self
@@ -231,6 +236,28 @@ impl Builder {
     /// After a longer partition, the cluster can still merge through its seeds.
     pub const fn forget_after(mut self, time: Duration) -> Self {
         self.forget_after = Some(time);
+        self
+    }
+
+    /// Sets how long a member that is down or has left keeps its tags and services in
+    /// [`Snapshot::departed`](crate::Snapshot::departed). Default: one hour.
+    ///
+    /// The time is at least one minute, and ends when the node [forgets](Self::forget_after) the
+    /// member.
+    pub const fn record_retention(mut self, time: Duration) -> Self {
+        self.record_retention = Some(time);
+        self
+    }
+
+    /// Limits the memory for the tags and services of other members, in bytes. Default: 64 MiB,
+    /// which holds about 250 hosts with 200 services each.
+    ///
+    /// At the limit, the node first drops the records of departed members. Then it logs a warning,
+    /// and reports new members [without their records](crate::Member::is_record_known). Changes of
+    /// known members still arrive. They may use a quarter more memory, and beyond that displace the
+    /// records of the newest members.
+    pub const fn max_record_memory(mut self, bytes: usize) -> Self {
+        self.max_record_memory = Some(bytes);
         self
     }
 
@@ -260,7 +287,7 @@ impl Builder {
         self
     }
 
-    /// Adds a custom source of seed addresses.
+    /// Adds a custom source of seed addresses. It runs on a thread of its own.
     pub fn seed_source(mut self, source: impl SeedSource) -> Self {
         self.sources.push(Box::new(source));
         self
@@ -269,7 +296,7 @@ impl Builder {
     /// Adds an initial tag. If a key is given twice, the last value wins. To change tags later, use
     /// [`Cluster::merge_tags`].
     pub fn tag(mut self, key: &str, value: &str) -> Self {
-        self.record.tags.insert(key.to_owned(), value.to_owned());
+        self.record.tags.insert(key, value);
         self
     }
 
@@ -360,6 +387,8 @@ impl Builder {
         config.record = self.record.clone();
         config.max_members = self.max_members.unwrap_or(config.max_members);
         config.forget_after = self.forget_after.unwrap_or(config.forget_after);
+        config.record_retention = self.record_retention.unwrap_or(config.record_retention);
+        config.max_record_memory = self.max_record_memory.unwrap_or(config.max_record_memory);
         config.lifelines = self.lifelines;
         config.had_peers = self.had_peers;
         config.require_seeds = self.require_seeds;

@@ -5,22 +5,20 @@ use std::sync::Arc;
 use std::task::{self, Poll};
 
 use futures_core::Stream;
-use tokio::sync::broadcast;
-use tokio::sync::broadcast::error::RecvError;
 
 use super::handle::Cluster;
 use super::stream_adapter::StreamAdapter;
-use crate::view::event::{Event, Versioned};
-use crate::view::latest;
+use crate::view::event::{Event, EventQueue};
 use crate::view::published::Published;
 use crate::view::snapshot::Snapshot;
+use crate::view::{fanout, latest};
 
 impl Cluster {
     /// Subscribes to membership events. The stream starts with an [`Event::Snapshot`] of the
     /// current view, followed by the changes to it.
     pub fn events(&self) -> Events {
         // Subscribe first, so that no change falls between the snapshot and the events.
-        let receiver = self.channels().events.resubscribe();
+        let receiver = self.channels().events.subscribe(EventQueue::default());
         let snapshots = self.channels().snapshots.clone();
         let Published { version, snapshot, .. } = snapshots.get();
         let reader = Reader { receiver, snapshots, seen: version, next: Next::First(snapshot) };
@@ -40,7 +38,7 @@ pub struct Events(StreamAdapter<Reader, Event>);
 
 #[derive(Debug)]
 struct Reader {
-    receiver: broadcast::Receiver<Arc<Versioned>>,
+    receiver: Arc<fanout::Reader<EventQueue>>,
     snapshots: latest::Receiver<Published>,
     /// The version of the last snapshot. It contains the events up to this version.
     seen: u64,
@@ -91,28 +89,15 @@ impl Reader {
     }
 
     async fn next_change(&mut self) -> Option<Event> {
-        loop {
-            match self.receiver.recv().await {
-                Ok(next) if next.version > self.seen => return Some(self.with_record(&next.event)),
-                Ok(_) => {}
-                Err(RecvError::Lagged(lost)) => {
-                    self.next = Next::SnapshotAfterLag;
-                    return Some(Event::Lagged(lost));
-                }
-                Err(RecvError::Closed) => {
-                    self.next = Next::Nothing;
-                    return self.snapshots.get().stopped.map(Event::Stopped);
-                }
+        while let Some(queued) = self.receiver.next().await {
+            if let Event::Lagged(_) = queued.event {
+                self.next = Next::SnapshotAfterLag;
+            }
+            if queued.version > self.seen {
+                return Some(queued.event.clone());
             }
         }
-    }
-
-    /// Adds the present tags and services of an updated member.
-    fn with_record(&self, event: &Event) -> Event {
-        let Event::Updated(member) = event else { return event.clone() };
-        let snapshot = self.snapshots.get().snapshot;
-        // If it is gone, the next event says so.
-        let present = snapshot.member(&member.name).filter(|now| now.session == member.session);
-        Event::Updated(present.unwrap_or(member).clone())
+        self.next = Next::Nothing;
+        self.snapshots.get().stopped.map(Event::Stopped)
     }
 }

@@ -4,30 +4,34 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use chisme_proto::{
     ClusterName, Connectivity, ContactReport, ContactResult, IpNet, MemberState, NameError,
-    NodeName, NodeState, NotReady,
+    NodeName, NodeState, NotReady, StopReason,
 };
-use tokio::sync::{Semaphore, broadcast, mpsc, oneshot};
+use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use crate::driver::{Release, Request};
 use crate::platform::Platform;
 use crate::seed::{ParseSeedError, Resolver, Seed, SeedError, Seeds, dns_sources};
 use crate::system::thread::NodeThread;
 use crate::view::clock::Clock;
-use crate::view::event::{StopReason, Versioned};
+use crate::view::event::EventQueue;
+use crate::view::fanout::Fanout;
 use crate::view::health::Health;
 use crate::view::latest;
 use crate::view::member::Member;
+use crate::view::message_queue::MessageQueue;
 use crate::view::published::Published;
 use crate::view::snapshot::Snapshot;
 use crate::view::status::Status;
-use crate::view::subscriptions::Subscriptions;
 
 /// The maximum duration of [`Cluster::leave`] and [`Cluster::stop`]: the limit of the protocol and a margin.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long [`Cluster::connect`] waits for the records of the members that it has joined.
+const CONNECT_RECORD_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A handle to a running cluster node.
 ///
@@ -37,6 +41,11 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 ///
 /// On a real host, the last drop blocks until the port is released: usually for less than a
 /// millisecond, and at most for a second.
+///
+/// # Runtime
+///
+/// The node has its own thread, so most methods and all streams work on any executor. A method that
+/// needs a tokio runtime says so, and panics without one.
 ///
 /// # Cancel safety
 ///
@@ -70,8 +79,8 @@ pub(crate) struct Channels {
     pub(crate) releases: mpsc::UnboundedSender<Release>,
     pub(crate) snapshots: latest::Receiver<Published>,
     pub(crate) clock: Clock,
-    pub(crate) events: broadcast::Receiver<Arc<Versioned>>,
-    pub(crate) subscriptions: Arc<Subscriptions>,
+    pub(crate) events: Arc<Fanout<EventQueue>>,
+    pub(crate) subscriptions: Arc<Fanout<MessageQueue>>,
     /// Lets only some messages of this node be under way.
     pub(crate) publishing: Semaphore,
 }
@@ -144,8 +153,17 @@ impl fmt::Display for ConnectReport {
 impl ConnectReport {
     /// Returns whether at least one address belongs to a member, new or already known.
     pub fn joined(&self) -> bool {
-        self.contacts.iter().any(|contact| {
-            matches!(contact.result, ContactResult::Joined(_) | ContactResult::AlreadyKnown(_))
+        self.members().next().is_some()
+    }
+
+    fn is_listed_in(&self, snapshot: &Snapshot) -> bool {
+        self.members().all(|name| snapshot.member(name).is_some())
+    }
+
+    fn members(&self) -> impl Iterator<Item = &NodeName> {
+        self.contacts.iter().filter_map(|contact| match &contact.result {
+            ContactResult::Joined(name) | ContactResult::AlreadyKnown(name) => Some(name),
+            _ => None,
         })
     }
 }
@@ -192,29 +210,33 @@ impl Cluster {
     /// node that becomes isolated later stays ready, because it may be the last survivor. On
     /// Kubernetes, set [`require_seeds`](crate::Builder::require_seeds).
     ///
-    /// A member's services can arrive up to a second after the member itself. See
-    /// [`wait_for_services`](Self::wait_for_services).
+    /// A node is joining until it has the member list of a peer, and the tags and services of these
+    /// members. It waits up to 10 s for the list. It gives up a record after 10 s without progress,
+    /// or after a minute: see [`Member::is_record_known`].
     ///
     /// # Errors
     /// [`NotReady`], whose message explains what to check.
     pub fn readiness(&self) -> Result<(), NotReady> {
-        let published = self.0.channels.snapshots.get();
-        if !published.is_member() {
-            return Err(NotReady::Stopped);
-        }
-        published.reach.not_ready.map_or(Ok(()), Err)
+        self.0.channels.snapshots.get().reach.not_ready.map_or(Ok(()), Err)
     }
 
-    /// Returns the state of this node, such as joining or joined. Does not block.
+    /// Returns the state of this node, such as joining, joined or stopped. Does not block.
     pub fn state(&self) -> NodeState {
         self.0.channels.snapshots.get().reach.state
     }
 
-    /// Returns whether this node has been in sync with a peer at least once: same members, tags and
-    /// services. Does not block.
+    /// Returns the state of this node, and when it was last cut off or reconnected.
     #[doc(hidden)]
-    pub fn is_synced(&self) -> bool {
-        self.0.channels.snapshots.get().reach.is_synced
+    pub fn state_since(&self) -> (NodeState, SystemTime) {
+        let reach = self.0.channels.snapshots.get().reach;
+        (reach.state, self.0.channels.clock.time_of_day(reach.state_since))
+    }
+
+    /// Returns the time by the clock of [`Member::since`], which does not jump.
+    #[doc(hidden)]
+    pub fn now(&self) -> SystemTime {
+        let clock = &self.0.channels.clock;
+        clock.time_of_day(clock.now())
     }
 
     /// Returns this node's connectivity to the cluster. Does not block.
@@ -232,7 +254,10 @@ impl Cluster {
     /// answering. Both timeouts start after the lookup. If the peer redirects to a sibling on its
     /// host, the sibling is dialled next, with the same timeouts.
     ///
-    /// Not cancel safe: the node may join anyway.
+    /// The call then waits up to three seconds until the joined members are listed, with their tags
+    /// and services.
+    ///
+    /// Needs a tokio runtime with I/O and time enabled. Not cancel safe: the node may join anyway.
     ///
     /// # Errors
     /// [`ConnectError`] if no address led to a member.
@@ -248,7 +273,11 @@ impl Cluster {
         let (answer, report) = oneshot::channel();
         self.request(Request::Connect { contacts, answer }).await?;
         let report = ConnectReport { contacts: report.await.map_err(|_| Stopped)? };
-        if report.joined() { Ok(report) } else { Err(ConnectError::NotJoined(report)) }
+        if !report.joined() {
+            return Err(ConnectError::NotJoined(report));
+        }
+        self.wait_for(CONNECT_RECORD_TIMEOUT, &|snapshot| report.is_listed_in(snapshot)).await?;
+        Ok(report)
     }
 
     /// Leaves the cluster gracefully and stops the node, within about one second.
@@ -259,7 +288,8 @@ impl Cluster {
     /// As soon as the leave begins, the node drops out of its own member and instance lists, so it
     /// owns no keys.
     ///
-    /// Not cancel safe: once begun, the leave continues as long as a handle exists.
+    /// Needs a tokio runtime with time enabled. Not cancel safe: once begun, the leave continues as
+    /// long as a handle exists.
     pub async fn leave(&self) {
         let leave = async {
             // If it has stopped already, its sockets may still be open for a moment.
@@ -274,7 +304,7 @@ impl Cluster {
     /// When the call returns, the port is released and the node has dropped out of its own member
     /// and instance lists.
     ///
-    /// Not cancel safe: the node may stop anyway.
+    /// Needs a tokio runtime with time enabled. Not cancel safe: the node may stop anyway.
     pub async fn stop(&self) {
         self.0.task.stop.modify(|()| ());
         self.wait_for_end(self.stopped()).await;
@@ -376,6 +406,31 @@ impl Cluster {
         let (answer, blocked) = oneshot::channel();
         self.request(Request::Block { addrs, answer }).await?;
         blocked.await.map_err(|_| Stopped)
+    }
+
+    /// Waits until a snapshot fulfils `condition`, and the node does not fetch its cluster's
+    /// members any more. Returns that snapshot, or the last snapshot after `timeout`.
+    pub(super) async fn wait_for(
+        &self,
+        timeout: Duration,
+        condition: &(dyn Fn(&Snapshot) -> bool + Sync),
+    ) -> Result<Arc<Snapshot>, Stopped> {
+        let mut snapshots = self.channels().snapshots.clone();
+        let fulfilled = async {
+            loop {
+                let published = snapshots.get_and_mark();
+                if !published.is_member() {
+                    return Err(Stopped);
+                }
+                if !published.is_syncing() && condition(&published.snapshot) {
+                    return Ok(published.snapshot);
+                }
+                // While somebody holds a snapshot, the next change copies all members.
+                drop(published);
+                snapshots.changed().await.map_err(|_| Stopped)?;
+            }
+        };
+        tokio::time::timeout(timeout, fulfilled).await.unwrap_or_else(|_| Ok(self.snapshot()))
     }
 
     pub(crate) fn fixed(&self) -> &FixedSettings {

@@ -104,7 +104,9 @@ impl Keys<'_> {
         self.0.fixed().platform.unblock(move || key_ring(&cookie, &[], &cluster).id()).await
     }
 
-    /// Lists each member's keys. Waits up to 5 seconds for unresponsive members. Cancel safe.
+    /// Lists each member's keys. Waits up to 5 seconds for unresponsive members.
+    ///
+    /// Needs a tokio runtime with time enabled. Cancel safe.
     pub async fn list(self) -> Result<Vec<MemberKeys>, KeyError> {
         self.change_keys(KeyChange::None).await
     }
@@ -114,7 +116,7 @@ impl Keys<'_> {
     ///
     /// The cookie is encrypted in transit with the current key.
     ///
-    /// Not cancel safe.
+    /// Needs a tokio runtime with time enabled. Not cancel safe.
     ///
     /// # Errors
     /// [`KeyError`] if the key was revoked.
@@ -132,7 +134,7 @@ impl Keys<'_> {
     /// Distributes an existing key, and returns each member's keys. Use it to retry for members
     /// that [`add`](Self::add) did not reach.
     ///
-    /// Not cancel safe.
+    /// Needs a tokio runtime with time enabled. Not cancel safe.
     ///
     /// # Errors
     /// [`KeyError`] if this node does not accept the key.
@@ -146,7 +148,7 @@ impl Keys<'_> {
     /// Every member must accept the key first. A member that does not will briefly reject its
     /// peers' datagrams.
     ///
-    /// Not cancel safe.
+    /// Needs a tokio runtime with time enabled. Not cancel safe.
     ///
     /// # Errors
     /// [`KeyError`] if this node does not accept the key, or if another key change is in progress.
@@ -160,7 +162,7 @@ impl Keys<'_> {
     /// Down members catch up when they return, if they already accept the key. If a concurrent
     /// change leaves a member sealing with a different key, no key is revoked.
     ///
-    /// Not cancel safe.
+    /// Needs a tokio runtime with time enabled. Not cancel safe.
     ///
     /// # Errors
     /// [`KeyError`] if this node does not accept the key, or if another key change is in progress.
@@ -181,7 +183,7 @@ impl Keys<'_> {
     /// Members then reject datagrams sealed with the key, so switch all members to another key
     /// first. Down members catch up when they return.
     ///
-    /// Not cancel safe.
+    /// Needs a tokio runtime with time enabled. Not cancel safe.
     ///
     /// # Errors
     /// [`KeyError`] if no member accepts the key, or if a member still seals with it.

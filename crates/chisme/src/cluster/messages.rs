@@ -13,7 +13,8 @@ use tokio::time::timeout;
 use super::handle::Cluster;
 use super::stream_adapter::StreamAdapter;
 use crate::driver::Request;
-use crate::view::subscriptions::Reader;
+use crate::view::fanout::Reader;
+use crate::view::message_queue::MessageQueue;
 
 /// The maximum number of messages of this node that are in flight.
 pub(super) const MAX_IN_FLIGHT: usize = 64;
@@ -29,14 +30,15 @@ impl Cluster {
     /// that the message outlives this process. Subscribers then receive the message or
     /// [`Received::Missed`]. The book's page "Guarantees" has the exact conditions.
     ///
-    /// While the node is [joining](crate::NodeState::Joining), the call waits for up to 5 s. If
+    /// A [joining](crate::NodeState::Joining) node waits for up to 5 s to meet a member. If
     /// this is the [first](crate::NodeState::First) node, or all its peers have exited, it delivers
     /// to local subscribers and returns immediately.
     ///
     /// A message is limited to 16 KiB, including its topic. Messages are not persisted: use a queue
     /// for work that must not be lost.
     ///
-    /// Not cancel safe: the message may be delivered anyway.
+    /// Needs a tokio runtime with time enabled. Not cancel safe: the message may be delivered
+    /// anyway.
     ///
     /// ```no_run
     /// # async fn run(cluster: chisme::Cluster) -> Result<(), chisme::PublishError> {
@@ -84,21 +86,23 @@ impl Cluster {
     /// }
     /// ```
     pub fn subscribe(&self, topic: &str) -> Messages {
-        Messages::new(self.channels().subscriptions.subscribe(Some(topic)))
+        Messages::new(self.channels().subscriptions.subscribe(MessageQueue::new(Some(topic))))
     }
 
     /// Subscribes to all topics.
     pub fn subscribe_all(&self) -> Messages {
-        Messages::new(self.channels().subscriptions.subscribe(None))
+        Messages::new(self.channels().subscriptions.subscribe(MessageQueue::new(None)))
     }
 }
 
 /// A stream of messages. Messages from the same sender arrive in order.
+///
+/// The messages of a new member wait for up to 3 s until the member is listed, with its tags.
 #[derive(Debug)]
-pub struct Messages(StreamAdapter<Arc<Reader>, Received>);
+pub struct Messages(StreamAdapter<Arc<Reader<MessageQueue>>, Received>);
 
 impl Messages {
-    fn new(reader: Arc<Reader>) -> Self {
+    fn new(reader: Arc<Reader<MessageQueue>>) -> Self {
         Self(StreamAdapter::new(reader, |reader| {
             Box::pin(async {
                 let received = reader.next().await;

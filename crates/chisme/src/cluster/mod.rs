@@ -5,6 +5,8 @@ mod cookie_cache;
 pub(crate) mod event_stream;
 pub(crate) mod handle;
 pub(crate) mod keys;
+mod list_watch;
+pub(crate) mod member_watch;
 pub(crate) mod messages;
 pub(crate) mod record;
 pub(crate) mod registration;

@@ -25,7 +25,7 @@ pub enum ChangeError {
 /// This node's record: its tags and services.
 ///
 /// A change is visible in the local snapshot when the call returns, and on other nodes within about
-/// a second. Changes within 50 ms are batched. A record is limited to 16 KiB
+/// a second. Changes within 50 ms are batched. A record is limited to 64 KiB
 /// ([`MAX_RECORD_BYTES`](crate::MAX_RECORD_BYTES)).
 impl Cluster {
     /// Returns the tags and services of this node.

@@ -8,7 +8,7 @@ use futures_core::Stream;
 use rand::Rng;
 use rand::seq::SliceRandom;
 
-use crate::cluster::stream_adapter::StreamAdapter;
+use super::list_watch::{ListWatch, Update};
 use crate::view::latest;
 use crate::view::published::Published;
 use crate::{Cluster, Instance};
@@ -69,37 +69,12 @@ pub enum ServiceChange {
 ///
 /// It also implements `Stream`, and yields the full instance list.
 #[derive(Debug)]
-pub struct ServiceWatch(StreamAdapter<Watched, Update>);
-
-/// The instances before and after a change.
-type Update = (Vec<Instance>, Vec<Instance>);
-
-#[derive(Debug)]
-struct Watched {
-    snapshots: latest::Receiver<Published>,
-    service: String,
-    shown: Option<Vec<Instance>>,
-}
-
-impl Watched {
-    async fn next(mut self) -> (Self, Option<Update>) {
-        loop {
-            let now = self.snapshots.get_and_mark().snapshot.instances(&self.service);
-            if self.shown.as_ref() != Some(&now) {
-                let before = self.shown.replace(now.clone()).unwrap_or_default();
-                return (self, Some((before, now)));
-            }
-            if self.snapshots.changed().await.is_err() {
-                return (self, None);
-            }
-        }
-    }
-}
+pub struct ServiceWatch(ListWatch<Instance>);
 
 impl ServiceWatch {
     pub(crate) fn new(snapshots: latest::Receiver<Published>, service: &str) -> Self {
-        let watched = Watched { snapshots, service: service.to_owned(), shown: None };
-        Self(StreamAdapter::new(watched, |watched| Box::pin(watched.next())))
+        let service = service.to_owned();
+        Self(ListWatch::new(snapshots, Box::new(move |snapshot| snapshot.instances(&service))))
     }
 
     /// Returns the running instances: immediately on the first call, and after the next change on
@@ -114,7 +89,7 @@ impl ServiceWatch {
     /// The local instance comes first, then the others by name, with instances in doubt last.
     /// Cancel safe.
     pub async fn next(&mut self) -> Option<Vec<Instance>> {
-        self.0.next().await.map(|(_, now)| now)
+        Some(self.0.next().await?.now)
     }
 
     /// Returns the changes since the last call to this method or to [`next`](Self::next).
@@ -122,7 +97,8 @@ impl ServiceWatch {
     /// The first call reports each running instance as added, and may return an empty list. Returns
     /// `None` if the node has stopped. Cancel safe.
     pub async fn next_changes(&mut self) -> Option<Vec<ServiceChange>> {
-        self.0.next().await.map(|(before, now)| changes(&before, now))
+        let Update { before, now } = self.0.next().await?;
+        Some(changes(&before, now))
     }
 }
 
@@ -130,7 +106,7 @@ impl Stream for ServiceWatch {
     type Item = Vec<Instance>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut task::Context<'_>) -> Poll<Option<Self::Item>> {
-        self.0.poll_next(cx).map(|update| update.map(|(_, now)| now))
+        self.0.poll_list(cx)
     }
 }
 

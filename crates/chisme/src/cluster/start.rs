@@ -7,7 +7,7 @@ use std::sync::Arc;
 use chisme_proto::{
     Command, DEFAULT_PORT, Identity, Input, Node, NodeName, PORT_SPAN, Session, is_allowed,
 };
-use tokio::sync::{Semaphore, broadcast, mpsc, oneshot};
+use tokio::sync::{Semaphore, mpsc, oneshot};
 use tracing::Instrument;
 
 use super::builder::{Builder, StartError, check_bind};
@@ -20,10 +20,8 @@ use crate::platform::Platform;
 use crate::seed::{Seeds, dns_sources};
 use crate::view::clock::Clock;
 use crate::view::context::NodeContext;
-use crate::view::event::EVENT_CAPACITY;
-use crate::view::latest;
 use crate::view::published::Published;
-use crate::view::subscriptions::{Deliverer, Subscriptions};
+use crate::view::{fanout, latest};
 
 /// The maximum number of requests that wait for the driver.
 const REQUEST_CAPACITY: usize = 64;
@@ -34,9 +32,8 @@ type Opened = (Channels, FixedSettings);
 impl Builder {
     /// Starts the node. Returns as soon as its sockets are open, without waiting for the seeds.
     ///
-    /// The node runs on a dedicated thread, so your tasks cannot stall it. Seed sources run on that
-    /// thread too, and must not block. The methods of [`Cluster`] need a tokio runtime with time
-    /// enabled. In a test with paused time, use [`run_on`](Self::run_on).
+    /// The node runs on a dedicated thread, so your tasks cannot stall it, and this method needs no
+    /// tokio runtime. In a test with paused time, use [`run_on`](Self::run_on).
     ///
     /// Not cancel safe: a node that has already started stops again and frees its port, but peers may have seen it.
     ///
@@ -88,8 +85,12 @@ impl Builder {
         let name = NodeName::parse(&self.name)?;
         let cluster = self.cluster()?;
         let mut config = self.config(&cluster)?;
-        let Self { platform, allowed, siblings, save_cookie, mut sources, .. } = self;
+        let Self { platform, allowed, siblings, save_cookie, sources: custom, .. } = self;
         let resolver = platform.resolver(self.resolver);
+        let mut sources = Vec::new();
+        for source in custom {
+            sources.push(platform.isolate(source).map_err(StartError::System)?);
+        }
         sources.extend(dns_sources(&self.seeds, &resolver)?);
         let has_seeds = !sources.is_empty();
         let seeds = Arc::new(Seeds::new(sources).allowing(&allowed));
@@ -102,6 +103,12 @@ impl Builder {
                 "the allowed networks exclude this node's own address {endpoints}, so peers with the same setting ignore it: allow its network, or advertise an allowed address"
             );
         }
+        let lifelines = if self.lifelines {
+            Lifelines::listen(&mut *transport, &allowed)
+        } else {
+            Lifelines::none()
+        };
+        config.accepts_lifelines = lifelines.is_listening();
         config.endpoint_is_guess = is_guess;
         config.addresses = all;
         let key = config.keys.id();
@@ -120,11 +127,6 @@ impl Builder {
             node.handle_input(Input::Command(Command::SetSaved(key)), clock.now());
         }
 
-        let lifelines = if self.lifelines {
-            Lifelines::listen(&mut *transport, &allowed)
-        } else {
-            Lifelines::none()
-        };
         let (release_sender, releases) = mpsc::unbounded_channel();
         let (channels, requests, publisher) = connect(&node, &clock, release_sender);
         let fixed = FixedSettings {
@@ -163,9 +165,8 @@ fn connect(
 ) -> (Channels, mpsc::Receiver<Request>, Publisher) {
     let (request_sender, requests) = mpsc::channel(REQUEST_CAPACITY);
     let (snapshots, snapshot_receiver) = latest::channel(Published::of(node, clock, 0));
-    let (events, event_receiver) = broadcast::channel(EVENT_CAPACITY);
-    let subscriptions = Arc::new(Subscriptions::default());
-    let messages = Deliverer(Arc::clone(&subscriptions));
+    let (events, event_readers) = fanout::channel();
+    let (messages, subscriptions) = fanout::channel();
     let publisher =
         Publisher { snapshots, events, messages, clock: clock.clone(), stop_reason: None };
     let channels = Channels {
@@ -173,7 +174,7 @@ fn connect(
         releases,
         snapshots: snapshot_receiver,
         clock: clock.clone(),
-        events: event_receiver,
+        events: event_readers,
         subscriptions,
         publishing: Semaphore::new(MAX_IN_FLIGHT),
     };

@@ -34,8 +34,14 @@ pub enum WaitError {
 }
 
 /// Waiting for members and services, for example at startup.
+///
+/// While the node fetches the members that it has found, both methods wait for all of them, until
+/// the timeout at most.
 impl Cluster {
-    /// Waits until `n` members are up, including this node, and returns that snapshot. Cancel safe.
+    /// Waits until `n` members are up, including this node, and returns that snapshot. The members
+    /// have their tags and services.
+    ///
+    /// Needs a tokio runtime with time enabled. Cancel safe.
     ///
     /// # Errors
     /// [`WaitError`] after `timeout`, or if the node has stopped.
@@ -44,18 +50,17 @@ impl Cluster {
         n: usize,
         timeout: Duration,
     ) -> Result<Arc<Snapshot>, WaitError> {
-        let enough = self.wait_for(|snapshot| snapshot.live() >= n);
-        match tokio::time::timeout(timeout, enough).await {
-            Ok(snapshot) => Ok(snapshot?),
-            Err(_) => {
-                let live = self.snapshot().live();
-                Err(WaitError::Members { wanted: n, live, waited: timeout })
-            }
+        let snapshot = self.wait_for(timeout, &|snapshot| snapshot.live() >= n).await?;
+        if snapshot.live() < n {
+            return Err(WaitError::Members { wanted: n, live: snapshot.live(), waited: timeout });
         }
+        Ok(snapshot)
     }
 
     /// Waits until each of these services has a running instance, and returns that snapshot. Local
-    /// instances count too. Cancel safe.
+    /// instances count too.
+    ///
+    /// Needs a tokio runtime with time enabled. Cancel safe.
     ///
     /// # Errors
     /// [`WaitError`] after `timeout`, with the missing services, or if the node has stopped.
@@ -64,30 +69,12 @@ impl Cluster {
         services: &[&str],
         timeout: Duration,
     ) -> Result<Arc<Snapshot>, WaitError> {
-        let all = self.wait_for(|snapshot| missing(snapshot, services).is_empty());
-        match tokio::time::timeout(timeout, all).await {
-            Ok(snapshot) => Ok(snapshot?),
-            Err(_) => {
-                let missing = missing(&self.snapshot(), services);
-                Err(WaitError::Services { missing, waited: timeout })
-            }
+        let snapshot = self.wait_for(timeout, &|now| missing(now, services).is_empty()).await?;
+        let missing = missing(&snapshot, services);
+        if !missing.is_empty() {
+            return Err(WaitError::Services { missing, waited: timeout });
         }
-    }
-
-    async fn wait_for(&self, holds: impl Fn(&Snapshot) -> bool) -> Result<Arc<Snapshot>, Stopped> {
-        let mut snapshots = self.channels().snapshots.clone();
-        loop {
-            let published = snapshots.get_and_mark();
-            if !published.is_member() {
-                return Err(Stopped);
-            }
-            if holds(&published.snapshot) {
-                return Ok(published.snapshot);
-            }
-            // While somebody holds a snapshot, the next change copies all members.
-            drop(published);
-            snapshots.changed().await.map_err(|_| Stopped)?;
-        }
+        Ok(snapshot)
     }
 }
 

@@ -41,6 +41,8 @@ impl Cluster {
     /// A new candidacy waits for one lease, 2.5 s by default, before it votes or campaigns. It does
     /// not preempt a leader. See [`Leader`] for the guarantees.
     ///
+    /// Needs a tokio runtime with time enabled.
+    ///
     /// **Not cancel safe.** Dropping the future or the guard withdraws the candidacy, and the next
     /// call waits for a lease again. In a `select!` loop, use [`candidacy`](Self::candidacy).
     ///
@@ -71,6 +73,8 @@ impl Cluster {
     /// ```
     ///
     /// `quorum` is as for [`lead`](Self::lead). Dropping the future withdraws the candidacy.
+    ///
+    /// Needs a tokio runtime with time enabled.
     ///
     /// # Errors
     /// [`CoordinationError`] if `job` is not a valid service name, if the bound or the lease is out
@@ -131,6 +135,8 @@ impl Candidacy {
     ///
     /// In a `select!` loop, poll it at least every 2 s, and within 70 % of the lease. A term that
     /// nobody has picked up by then is given back.
+    ///
+    /// Needs a tokio runtime with time enabled.
     ///
     /// # Errors
     /// [`Stopped`] if the node stops or leaves.
@@ -253,7 +259,9 @@ impl Leader {
         self.stop_time
     }
 
-    /// Waits until this node loses the leadership. Cancel safe.
+    /// Waits until this node loses the leadership.
+    ///
+    /// Needs a tokio runtime with time enabled. Cancel safe.
     pub async fn lost(&self) {
         let participation = &self.participation;
         let mut grants = participation.grants.clone();

@@ -32,6 +32,8 @@ impl Cluster {
     ///
     /// In a healthy cluster, each key goes to the instance that [`select::owner`] chooses.
     ///
+    /// Needs a tokio runtime with time enabled.
+    ///
     /// A task on the current runtime renews the lease. If that runtime hangs or shuts down, the
     /// keys move to other instances. Dropping the future deregisters the service.
     ///

@@ -18,8 +18,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chisme_proto::{
-    Command, ContactReport, Cookie, Event as NodeEvent, Input, Instant, KeyId, MemberKeys, Node,
-    NotReady, Output, ProbeId, PublishError, RecordError, RequestId, SeedPort, Sibling,
+    Command, ContactReport, Cookie, Input, Instant, KeyId, MemberKeys, Node, NodeState, NotReady,
+    Output, ProbeId, PublishError, RecordError, RequestId, SeedPort, Sibling, StopReason,
 };
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
@@ -36,7 +36,7 @@ use crate::platform::Platform;
 use crate::seed::Seeds;
 use crate::system::alarm::Alarm;
 use crate::view::clock::Clock;
-use crate::view::event::StopReason;
+use crate::view::event::Queued;
 use crate::view::latest;
 
 /// The maximum number of datagrams read before a due timer fires. No socket holds more by default on Linux.
@@ -89,13 +89,16 @@ pub(crate) struct State {
     awaiting_reply: JoinSet<Option<(SocketAddr, Vec<u8>)>>,
     /// At most one for each seed that the node dials.
     seed_probes: JoinSet<Input<'static>>,
-    /// What handles know of why the node is joining, and of whether it is synced.
+    /// What handles know of the node's state, and of why it is not ready.
+    node_state: NodeState,
     not_ready: Option<NotReady>,
-    is_synced: bool,
     lookups: JoinSet<Input<'static>>,
     lookup_wanted: bool,
     /// Events that readers have not seen yet.
-    events: Vec<NodeEvent>,
+    events: Vec<Queued>,
+    batch_record_memory: usize,
+    /// Whether the snapshot has records that the node has dropped.
+    has_dropped_records: bool,
     /// At most one task that saves a cookie, because the last cookie must be the last that is written.
     saving: JoinSet<Option<KeyId>>,
     unsaved: Option<(KeyId, Cookie)>,
@@ -306,9 +309,12 @@ impl Driver {
         let reach = self.node.reach();
         self.clock.set_heard(reach.last_heard);
         self.drain_outputs();
-        if (self.state.not_ready, self.state.is_synced) != (reach.not_ready, reach.is_synced) {
+        if std::mem::take(&mut self.state.has_dropped_records) {
+            self.publish_departed();
+        }
+        if (self.state.node_state, self.state.not_ready) != (reach.state, reach.not_ready) {
+            self.state.node_state = reach.state;
             self.state.not_ready = reach.not_ready;
-            self.state.is_synced = reach.is_synced;
             self.publish_state();
         }
         #[cfg(feature = "metrics")]
@@ -363,15 +369,15 @@ impl Driver {
                     self.state.grants.begun(candidacy, result);
                 }
                 Output::Granted { candidacy, grant } => self.state.grants.publish(candidacy, grant),
-                Output::StateChanged(_) => self.publish_state(),
+                Output::RecordsDropped => self.state.has_dropped_records = true,
                 Output::Received(missed @ chisme_proto::Received::Missed) => {
                     // Deliver first: a task that subscribes when it sees the join must not get the `Missed` of the join.
-                    self.publisher.messages.0.deliver(&missed);
+                    self.publisher.messages.send(&missed);
                 }
                 Output::Received(received) => {
                     // Publish first: the snapshot must contain the sender when a reader gets the message.
                     self.publish();
-                    self.publisher.messages.0.deliver(&received);
+                    self.publisher.messages.send(&received);
                 }
                 Output::Published { request, result } => {
                     if let Some(answer) = self.state.published.remove(&request) {
@@ -386,7 +392,7 @@ impl Driver {
                 Output::NewCookie { key, cookie } => {
                     self.state.unsaved = Some((key, cookie.to_cookie()));
                 }
-                Output::Stopped(_) => self.publisher.stop_reason = Some(StopReason::Left),
+                Output::Stopped(reason) => self.publisher.stop_reason = Some(reason),
                 _ => {}
             }
         }

@@ -2,23 +2,25 @@
 
 use std::sync::Arc;
 
-use chisme_proto::{Event as NodeEvent, MemberState};
-use tokio::sync::broadcast;
+use chisme_proto::{Event as NodeEvent, MemberState, NodeState, StopReason};
 
 use super::Driver;
 use crate::view::clock::Clock;
-use crate::view::event::{StopReason, Versioned};
-use crate::view::latest;
+use crate::view::event::{EventQueue, Queued};
+use crate::view::message_queue::MessageQueue;
 use crate::view::published::Published;
 use crate::view::snapshot::Snapshot;
-use crate::view::subscriptions::Deliverer;
+use crate::view::{fanout, latest};
+
+/// The events of one batch are published as soon as their records take so much memory, in bytes.
+const MAX_BATCH_RECORD_MEMORY: usize = 4 << 20;
 
 /// The channels from the task to its handles.
 #[derive(Debug)]
 pub(crate) struct Publisher {
     pub(crate) snapshots: latest::Sender<Published>,
-    pub(crate) events: broadcast::Sender<Arc<Versioned>>,
-    pub(crate) messages: Deliverer,
+    pub(crate) events: fanout::Sender<EventQueue>,
+    pub(crate) messages: fanout::Sender<MessageQueue>,
     pub(crate) clock: Clock,
     /// Set when the task is about to end in an orderly way.
     pub(crate) stop_reason: Option<StopReason>,
@@ -40,7 +42,13 @@ impl Driver {
         if let NodeEvent::Down(member) | NodeEvent::Left(member) = &event {
             self.clock.context.forget_rtt(member.session);
         }
-        self.state.events.push(event);
+        let record_memory = event.member().map_or(0, |member| member.record.memory_size());
+        let event = event.map(&|view| self.clock.member(view));
+        self.state.events.push(Queued { event, version: self.state.version + 1, record_memory });
+        self.state.batch_record_memory += record_memory;
+        if self.state.batch_record_memory > MAX_BATCH_RECORD_MEMORY {
+            self.publish();
+        }
     }
 
     /// Publishes the events that have come since the last time, and one snapshot with all of them. A snapshot costs more the
@@ -50,30 +58,44 @@ impl Driver {
         if events.is_empty() {
             return;
         }
+        self.state.batch_record_memory = 0;
+        self.state.version += 1;
+        let members = events.iter().filter_map(|queued| queued.event.member());
+        let changed: Vec<_> = members.map(|member| member.name.clone()).collect();
+        let reach = self.node.reach();
         // Publish the snapshot before the events: readers of an Up must find the member in it,
         // readers of a Down must not.
-        self.state.version += 1;
-        if events.iter().any(changes_published) {
-            self.publisher.snapshots.modify(|published| {
-                published.version = self.state.version;
-                published.update(&self.node, &self.clock, &events);
-            });
-        }
-        for event in events {
-            if let Some(event) = self.clock.event(event) {
-                crate::telemetry::log::event(&event);
-                #[cfg(feature = "metrics")]
-                crate::telemetry::metrics::event(&event);
-                // Sending fails if no reader exists.
-                _ = self.publisher.events.send(Arc::new(Versioned::new(self.state.version, event)));
+        self.publisher.snapshots.modify(|published| {
+            // Further events may wait in the node, so only `publish_state` makes the node ready.
+            if published.reach.state != NodeState::Joining || reach.not_ready.is_some() {
+                published.reach = reach;
             }
+            if !changed.is_empty() {
+                published.version = self.state.version;
+                published.update(&self.node, &self.clock, changed);
+            }
+        });
+        for queued in events {
+            crate::telemetry::log::event(&queued.event);
+            #[cfg(feature = "metrics")]
+            crate::telemetry::metrics::event(&queued.event);
+            self.publisher.events.send(&Arc::new(queued));
         }
     }
 
-    /// Publishes the state of the node, which may change without an event.
+    /// Publishes the state of the node, which may change without an event. Call it when the node
+    /// has no further outputs.
     pub(super) fn publish_state(&mut self) {
         self.publish();
         self.publisher.snapshots.modify(|published| published.reach = self.node.reach());
+    }
+
+    /// Takes the records that the node has dropped out of the snapshot.
+    pub(super) fn publish_departed(&mut self) {
+        self.publish();
+        self.publisher
+            .snapshots
+            .modify(|published| published.update(&self.node, &self.clock, Vec::new()));
     }
 
     pub(super) fn snapshot(&self) -> Arc<Snapshot> {
@@ -98,25 +120,4 @@ impl Driver {
         let counters = &self.node.status().counters;
         crate::telemetry::metrics::report(&self.state.metrics, &snapshot, health, counters, seeds);
     }
-}
-
-/// Returns whether an event changes what [`Published`] holds.
-const fn changes_published(event: &NodeEvent) -> bool {
-    matches!(
-        event,
-        NodeEvent::Up(_)
-            | NodeEvent::Suspect(_)
-            | NodeEvent::Busy(_)
-            | NodeEvent::Recovered(_)
-            | NodeEvent::Unreachable(_)
-            | NodeEvent::Reachable(_)
-            | NodeEvent::Down(_)
-            | NodeEvent::Left(_)
-            | NodeEvent::Updated(_)
-            | NodeEvent::SelfUpdated(_)
-            // These change `Published::reach`.
-            | NodeEvent::CutOff
-            | NodeEvent::Reconnected
-            | NodeEvent::Refused { .. }
-    )
 }

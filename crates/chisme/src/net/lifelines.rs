@@ -51,6 +51,7 @@ pub(crate) struct Lifelines {
     handles: BTreeMap<LifelineId, AbortHandle>,
     accepted: mpsc::Receiver<FirstBytes>,
     _listeners: JoinSet<()>,
+    is_listening: bool,
 }
 
 /// An event of a TCP connection.
@@ -68,17 +69,25 @@ impl Lifelines {
     pub(crate) fn listen(transport: &mut dyn Transport, allowed: &[IpNet]) -> Self {
         let (sender, accepted) = mpsc::channel(MAX_PENDING_FIRST_BYTES);
         let mut listeners = JoinSet::new();
+        let mut is_listening = true;
         for (addr, listener) in transport.listen() {
             match listener {
                 Ok(listener) => {
                     _ = listeners.spawn(accept(listener, allowed.to_vec(), sender.clone()))
                 }
                 Err(error) => {
+                    is_listening = false;
                     tracing::warn!(%addr, %error, "cannot listen for TCP; peers will take longer to detect a crash of this process");
                 }
             }
         }
-        Self { opened: JoinSet::new(), handles: BTreeMap::new(), accepted, _listeners: listeners }
+        Self {
+            opened: JoinSet::new(),
+            handles: BTreeMap::new(),
+            accepted,
+            _listeners: listeners,
+            is_listening,
+        }
     }
 
     /// Neither listens nor connects.
@@ -89,7 +98,14 @@ impl Lifelines {
             handles: BTreeMap::new(),
             accepted,
             _listeners: JoinSet::new(),
+            is_listening: false,
         }
+    }
+
+    /// Returns whether this node has the TCP port at each of its addresses. Otherwise peers must
+    /// not connect, because they would reach another program.
+    pub(crate) const fn is_listening(&self) -> bool {
+        self.is_listening
     }
 
     pub(crate) fn open(&mut self, id: LifelineId, connecting: Connecting, bytes: Vec<u8>) {

@@ -6,6 +6,7 @@
 #[cfg(feature = "dns")]
 mod dns;
 mod hosts;
+mod isolated;
 mod lookup;
 #[cfg(feature = "dns")]
 mod name_servers;
@@ -17,6 +18,7 @@ mod system;
 use std::net::SocketAddr;
 
 pub use chisme_proto::{Contact, SeedCadence};
+pub(crate) use isolated::Isolated;
 pub use lookup::ResolverSettings;
 pub(crate) use lookup::{NameService, Target};
 pub use resolver::Resolver;

@@ -27,7 +27,9 @@ impl Resolver {
         Self(names)
     }
 
-    /// Resolves `seed` to its current addresses, with a timeout of five seconds. Cancel safe.
+    /// Resolves `seed` to its current addresses, with a timeout of five seconds.
+    ///
+    /// Needs a tokio runtime with I/O and time enabled. Cancel safe.
     ///
     /// # Errors
     /// [`SeedError`] distinguishes a nonexistent name, a name without addresses, a server error and

@@ -10,7 +10,7 @@ use tracing::subscriber::NoSubscriber;
 
 use super::BoxFuture;
 
-/// How long dropping a [`NodeThread`] blocks at most. A node ends within a millisecond, unless a seed source blocks its thread.
+/// How long dropping a [`NodeThread`] blocks at most. A node normally ends within a millisecond.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The thread of a node. Dropping it blocks until the node, which must have been told to stop, has closed its sockets.
@@ -25,26 +25,34 @@ impl NodeThread {
     /// Starts a thread with a tokio runtime that only `node` uses. Drops `on_end` when the runtime is gone, and with it
     /// all sockets. If there can be no runtime, drops both.
     pub(crate) fn spawn(node: BoxFuture<'static, ()>, on_end: Box<dyn Send>) -> io::Result<Self> {
-        let log = tracing::dispatcher::get_default(Clone::clone);
         let (running, ended) = mpsc::channel();
-        let thread = std::thread::Builder::new().name("chisme".to_owned());
-        let thread = thread.spawn(move || {
-            // These are dropped last, also in a panic.
-            let _running = running;
-            let _on_end = on_end;
-            // A test may have a subscriber for its thread only. Without one, a service may set that of the process later.
-            let _subscriber = if log.is::<NoSubscriber>() {
-                None
-            } else {
-                Some(tracing::dispatcher::set_default(&log))
-            };
-            if let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build()
-            {
-                runtime.block_on(node);
-            }
-        })?;
-        Ok(Self { id: thread.thread().id(), ended: Mutex::new(ended) })
+        let id = spawn_runtime("chisme", node, Box::new((on_end, running)))?;
+        Ok(Self { id, ended: Mutex::new(ended) })
     }
+}
+
+/// Starts a thread with a tokio runtime that runs `task`. Drops `on_end` when the runtime is gone.
+pub(crate) fn spawn_runtime(
+    name: &str,
+    task: BoxFuture<'static, ()>,
+    on_end: Box<dyn Send>,
+) -> io::Result<ThreadId> {
+    let log = tracing::dispatcher::get_default(Clone::clone);
+    let thread = std::thread::Builder::new().name(name.to_owned()).spawn(move || {
+        // This is dropped last, also in a panic.
+        let _on_end = on_end;
+        // A test may have a subscriber for its thread only. Without one, a service may set that of
+        // the process later.
+        let _subscriber = if log.is::<NoSubscriber>() {
+            None
+        } else {
+            Some(tracing::dispatcher::set_default(&log))
+        };
+        if let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() {
+            runtime.block_on(task);
+        }
+    })?;
+    Ok(thread.thread().id())
 }
 
 impl Drop for NodeThread {

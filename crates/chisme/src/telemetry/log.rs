@@ -3,7 +3,7 @@
 use chisme_proto::{NodeName, Rejection};
 use tracing::Span;
 
-use crate::{Event, Member};
+use crate::{Change, Event, Member};
 
 /// Returns the span of a node. It shows in each log line which node of the process the line is
 /// about.
@@ -19,16 +19,19 @@ pub(crate) fn lookup_span() -> Span {
 /// Logs an event.
 pub(crate) fn event(event: &Event) {
     match event {
+        Event::Up(m) if !m.is_record_known => tracing::warn!(
+            peer = %m.name, addr = %m.endpoints,
+            "member up, but its tags and services are unknown"
+        ),
         Event::Up(m) => tracing::info!(peer = %m.name, addr = %m.endpoints, "member up"),
         Event::Suspect(m) => tracing::info!(peer = %m.name, "member suspected"),
         Event::Busy(m) => tracing::info!(peer = %m.name, "member busy: only its host responds"),
         Event::Recovered(m) => tracing::info!(peer = %m.name, "member recovered"),
         Event::Down(m) => down(m),
         Event::Left(m) => tracing::info!(peer = %m.name, "member left"),
-        Event::Updated(m) => tracing::info!(
-            peer = %m.name, addr = %m.endpoints, tags = m.record.tags.len(), services = services(m),
-            "member changed its address, tags or services"
-        ),
+        Event::Updated(m, changes) => {
+            tracing::info!(peer = %m.name, addr = %m.endpoints, "member changed: {}", list(changes));
+        }
         Event::Unreachable(m) => tracing::warn!(
             peer = %m.name, addr = %m.endpoints,
             "member unreachable: it is up, but this node cannot reach any of its addresses, so calls to its services may fail"
@@ -60,7 +63,7 @@ pub(crate) fn event(event: &Event) {
         }
         Event::Rejected { from, reason, count } => rejected(*from, *reason, *count),
         Event::Stopped(reason) => tracing::info!(?reason, "stopped"),
-        Event::Snapshot(_) | Event::Lagged(_) => {}
+        _ => {}
     }
 }
 
@@ -76,18 +79,14 @@ fn down(member: &Member) {
     );
 }
 
-/// Returns the services of a member with their statuses, up to a limit.
-fn services(member: &Member) -> String {
+/// Describes changes, up to a limit.
+fn list(changes: &[Change]) -> String {
     const MAX: usize = 8;
-    let all = &member.record.services;
-    let mut shown = Vec::new();
-    for service in all.values().take(MAX) {
-        shown.push(format!("{} {}", service.id, service.status));
+    let mut shown: Vec<String> = changes.iter().take(MAX).map(Change::to_string).collect();
+    if changes.len() > MAX {
+        shown.push(format!("{} more", changes.len() - MAX));
     }
-    if all.len() > MAX {
-        shown.push(format!("{} more", all.len() - MAX));
-    }
-    shown.join(", ")
+    shown.join("; ")
 }
 
 fn rejected(from: std::net::SocketAddr, reason: Rejection, count: u64) {

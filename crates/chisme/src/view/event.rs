@@ -1,136 +1,103 @@
-//! The membership events that a node reports to the application.
+//! The events that a node reports to the application, and the queue in which they wait.
 
-use std::fmt;
-use std::net::SocketAddr;
+use std::collections::VecDeque;
 use std::sync::Arc;
 
-use chisme_proto::{NodeName, Record, Refusal, Rejection};
-
+use super::fanout::Queue;
 use super::member::Member;
 use super::snapshot::Snapshot;
 
-/// The maximum number of events that wait for the slowest reader. A reader that exceeds it gets
-/// [`Event::Lagged`].
-pub(crate) const EVENT_CAPACITY: usize = 1_024;
+/// The maximum number of events that wait for a reader. A reader that exceeds it gets `Lagged`.
+const MAX_QUEUED_EVENTS: usize = 1_024;
+
+/// The same for the memory of the records in these events, in bytes. Each `Updated` has its own
+/// version of a record.
+const MAX_QUEUED_RECORD_MEMORY: usize = 32 << 20;
 
 /// A membership change, or a condition that needs an operator's attention.
 ///
-/// For one member, `Up` alternates with `Down` or `Left`. `Suspect`, `Busy` and `Recovered` occur only
-/// while it is up. `Up` comes after the member was added to the snapshot, `Down` and `Left` after
-/// it was removed.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub enum Event {
-    /// The current view. Sent as the first event, and after every [`Lagged`](Self::Lagged). No `Up`
-    /// is sent for the members in it.
-    Snapshot(Arc<Snapshot>),
-    /// A member is up.
-    Up(Member),
-    /// A member is suspected. It still counts as up.
-    Suspect(Member),
-    /// A suspect member is busy: its host's kernel responds, but its process does not. It is likely
-    /// to recover, and gets extra time to refute the suspicion.
-    Busy(Member),
-    /// A member is no longer suspected.
-    Recovered(Member),
-    /// A member has failed. [`Member::down_cause`] has the reason.
-    Down(Member),
-    /// A member has left the cluster, or a down member was removed with
-    /// [`forget`](crate::Cluster::forget).
-    Left(Member),
-    /// A member's endpoints, tags or services changed while it was up. The event carries the
-    /// current values, even if the subscriber lags. The member can be this node (`is_local`).
-    Updated(Member),
-    /// A member with services is up, but this node cannot reach it at any of its addresses. Its
-    /// instances are listed last.
-    Unreachable(Member),
-    /// An unreachable member is directly reachable again.
-    Reachable(Member),
-    /// Members are missing and no peer responds, so this node may be isolated. See
-    /// [`Health`](crate::Health).
-    CutOff,
-    /// A member responds again, after [`CutOff`](Self::CutOff).
-    Reconnected,
-    /// Two live nodes have the same name.
-    NameConflict {
-        /// The name.
-        name: NodeName,
-        /// The address of one node.
-        holder: SocketAddr,
-        /// The address of the other node.
-        claimant: SocketAddr,
-        /// Whether it is the name of this node.
-        ours: bool,
-    },
-    /// This node rejected a peer, or a peer rejected this node.
-    Refused {
-        /// The peer.
-        peer: SocketAddr,
-        /// Whether the peer rejected this node.
-        by_peer: bool,
-        /// The reason for the rejection.
-        reason: Refusal,
-    },
-    /// No member can reach this node at its configured advertised address. Members that this node
-    /// contacts send to the source address of its datagrams instead.
-    Unreached {
-        /// The advertised address.
-        advertised: SocketAddr,
-        /// The address at which members see this node, if one has answered.
-        observed: Option<SocketAddr>,
-    },
-    /// Datagrams were dropped. There is at most one such event per source in ten seconds.
-    Rejected {
-        /// The source address.
-        from: SocketAddr,
-        /// Why the last one was dropped.
-        reason: Rejection,
-        /// The number of dropped datagrams since the last such event for this source.
-        count: u64,
-    },
-    /// The subscriber lagged behind and lost this many events. A `Snapshot` follows.
-    Lagged(u64),
-    /// The node has stopped; this is the last event.
-    Stopped(StopReason),
+/// For one member, `Up` alternates with `Down` or `Left`. `Suspect`, `Busy` and `Recovered` occur
+/// only while it is up. `Up` comes after the member was added to the snapshot, `Down` and `Left`
+/// after it was removed.
+///
+/// ```no_run
+/// # async fn run(cluster: chisme::Cluster) {
+/// use chisme::{Change, Event};
+///
+/// let mut events = cluster.events();
+/// while let Some(event) = events.next().await {
+///     let Event::Updated(member, changes) = event else { continue };
+///     for change in changes {
+///         if let Change::Tag { key, old, new } = change {
+///             println!("{}: {key} was {old:?}, and is {new:?}", member.name);
+///         }
+///     }
+/// }
+/// # }
+/// ```
+pub type Event = chisme_proto::Event<Member, Arc<Snapshot>>;
+
+/// An event on its way to the readers.
+#[derive(Debug)]
+pub(crate) struct Queued {
+    pub(crate) event: Event,
+    /// The version of the first snapshot that contains the event.
+    pub(crate) version: u64,
+    pub(crate) record_memory: usize,
 }
 
-/// Why a node has stopped.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[non_exhaustive]
-pub enum StopReason {
-    /// The node [left](crate::Cluster::leave) the cluster.
-    Left,
-    /// The node was [stopped](crate::Cluster::stop), or its last handle was dropped.
-    Stopped,
-    /// The node panicked, or was killed by a simulated fault.
-    Crashed,
+/// The events that wait for one reader.
+#[derive(Debug, Default)]
+pub(crate) struct EventQueue {
+    waiting: VecDeque<Arc<Queued>>,
+    record_memory: usize,
+    /// The number of events that were dropped. The reader's next snapshot replaces them.
+    lost: u64,
 }
 
-impl fmt::Display for StopReason {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Left => "left",
-            Self::Stopped => "stopped",
-            Self::Crashed => "crashed",
-        })
+impl Queue for EventQueue {
+    type Item = Arc<Queued>;
+
+    fn push(&mut self, queued: &Arc<Queued>) -> bool {
+        self.waiting.push_back(Arc::clone(queued));
+        self.record_memory += queued.record_memory;
+        let is_full =
+            self.waiting.len() > MAX_QUEUED_EVENTS || self.record_memory > MAX_QUEUED_RECORD_MEMORY;
+        if is_full || self.lost > 0 {
+            *self = Self { lost: self.lost + self.waiting.len() as u64, ..Self::default() };
+        }
+        true
+    }
+
+    fn pop(&mut self) -> Option<Arc<Queued>> {
+        if self.lost > 0 {
+            let event = Event::Lagged(std::mem::take(&mut self.lost));
+            return Some(Arc::new(Queued { event, version: u64::MAX, record_memory: 0 }));
+        }
+        let queued = self.waiting.pop_front()?;
+        self.record_memory -= queued.record_memory;
+        Some(queued)
     }
 }
 
-/// An event and the version of the snapshot that first contains it. The channel has [`EVENT_CAPACITY`] places, which take
-/// memory even if they are empty. So each has only a pointer to this.
-#[derive(Clone, Debug)]
-pub(crate) struct Versioned {
-    pub(crate) version: u64,
-    pub(crate) event: Event,
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-impl Versioned {
-    /// Leaves out the tags and services of a member whose record has changed. Otherwise a member that changes a long record
-    /// again and again would fill the memory.
-    pub(crate) fn new(version: u64, mut event: Event) -> Self {
-        if let Event::Updated(member) = &mut event {
-            member.record = Record::nothing();
+    /// Offers events with so much memory each, and returns the first event that the reader gets.
+    fn first_after(count: usize, record_memory: usize) -> Event {
+        let mut queue = EventQueue::default();
+        for _ in 0..count {
+            queue.push(&Arc::new(Queued { event: Event::CutOff, version: 1, record_memory }));
         }
-        Self { version, event }
+        queue.pop().expect("an event").event.clone()
+    }
+
+    #[test]
+    fn reader_lags_beyond_either_limit() {
+        assert_eq!(first_after(1_024, 0), Event::CutOff);
+        assert_eq!(first_after(1_025, 0), Event::Lagged(1_025));
+        assert_eq!(first_after(32, 1 << 20), Event::CutOff);
+        assert_eq!(first_after(40, 1 << 20), Event::Lagged(40));
     }
 }

@@ -22,7 +22,8 @@ pub struct Health {
     pub suspected: usize,
     /// The number of down members that the node still remembers.
     pub down: usize,
-    /// The node's state: `joining`, `first`, `joined` or `cut_off`.
+    /// The node's state: `joining`, `first`, `joined`, `cut_off` or `stopped`. Once the node has
+    /// stopped, the numbers of members are those of its last view.
     #[cfg_attr(feature = "serde", serde(with = "by_name"))]
     #[cfg_attr(feature = "utoipa", schema(value_type = String))]
     pub state: NodeState,

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use chisme_proto::{
-    DownCause, Endpoints, MemberState, MemberView, NodeName, Reachability, Record, Service, Session,
+    Change, DownCause, Endpoints, MemberState, MemberView, NodeName, Reachability, Record, Service,
+    Session,
 };
 
 use super::context::NodeContext;
@@ -38,8 +39,13 @@ pub struct Member {
     pub since: SystemTime,
     /// Whether the member is this node.
     pub is_local: bool,
-    /// The member's tags and services. Empty if the member is not up.
+    /// The member's tags and services. A member that is down or has left keeps its last record for
+    /// the [`record_retention`](crate::Builder::record_retention).
     pub record: Arc<Record>,
+    /// False if `record` is empty because this node does not have it: the record has not arrived in
+    /// time, exceeds the [memory limit](crate::Builder::max_record_memory), or belongs to a member
+    /// that departed long ago. An `Updated` event reports if it arrives later.
+    pub is_record_known: bool,
     /// An address of this host, if this node advertises the address of a NAT.
     pub(crate) host_ip: Option<IpAddr>,
     pub(crate) context: NodeContext,
@@ -59,8 +65,9 @@ impl Member {
             reachability: view.reachability,
             host_ip: view.host_ip,
             since,
-            is_local: false,
+            is_local: view.is_local,
             record: view.record,
+            is_record_known: view.is_record_known,
             context: context.clone(),
         }
     }
@@ -96,6 +103,7 @@ impl Member {
             since: SystemTime::UNIX_EPOCH + Duration::from_millis(unix_millis),
             is_local: false,
             record: Record::nothing(),
+            is_record_known: true,
             context: NodeContext::new(unix_millis),
         }
     }
@@ -111,6 +119,18 @@ impl Member {
     /// measures immediately.
     pub fn rtt(&self) -> Option<Duration> {
         self.context.rtt(self.session)
+    }
+
+    /// Returns how the addresses, tags and services differ from an earlier view of this member,
+    /// such as one from a [`MemberWatch`](crate::MemberWatch).
+    pub fn changes_since(&self, earlier: &Self) -> Vec<Change> {
+        let mut changes = Vec::new();
+        if self.endpoints != earlier.endpoints {
+            changes.push(Change::Addresses);
+        }
+        changes.extend(Change::of_knowledge(earlier.is_record_known, self.is_record_known));
+        changes.extend(self.record.changes_since(&earlier.record));
+        changes
     }
 
     /// Returns whether calls may fail because the member is suspect, or not known to be
@@ -156,6 +176,6 @@ impl Member {
 
     /// Returns the value of the member's `zone` tag.
     pub fn zone(&self) -> Option<&str> {
-        self.record.tags.get("zone").map(String::as_str)
+        self.record.tags.get("zone")
     }
 }

@@ -4,14 +4,15 @@
 pub(crate) mod clock;
 pub(crate) mod context;
 pub(crate) mod event;
+pub(crate) mod fanout;
 pub(crate) mod health;
 pub(crate) mod instance;
 #[cfg(feature = "serde")]
 pub mod json;
 pub(crate) mod latest;
 pub(crate) mod member;
+pub(crate) mod message_queue;
 pub(crate) mod published;
 pub mod select;
 pub(crate) mod snapshot;
 pub(crate) mod status;
-pub(crate) mod subscriptions;

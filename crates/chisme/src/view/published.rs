@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
-use chisme_proto::{Connectivity, Event as NodeEvent, MemberState, Node, NodeName, Record};
+use chisme_proto::{Connectivity, MemberState, Node, NodeName, NodeState, NotReady, StopReason};
 
 use super::clock::Clock;
-use super::event::StopReason;
 use super::snapshot::Snapshot;
 
-/// A snapshot and its version, which grows with every change. A reader skips the events that the snapshot already
-/// contains.
+/// A snapshot and its version, which grows with every change. A reader skips the events that the
+/// snapshot already contains.
 #[derive(Clone, Debug)]
 pub(crate) struct Published {
     pub(crate) version: u64,
@@ -20,6 +19,16 @@ pub(crate) struct Published {
 }
 
 impl Published {
+    /// Returns whether the node has begun to learn of other members, and may still lack some.
+    pub(crate) fn is_syncing(&self) -> bool {
+        match self.reach.not_ready {
+            None => false,
+            Some(NotReady::Syncing) => true,
+            // Members may contact the node before any of them has answered it.
+            Some(_) => self.snapshot.live() > 1,
+        }
+    }
+
     /// Returns all that the node knows now.
     pub(crate) fn of(node: &Node, clock: &Clock, version: u64) -> Self {
         let others = node.members().into_iter().map(|view| clock.member(view));
@@ -32,7 +41,8 @@ impl Published {
         self.snapshot.local().state.is_up()
     }
 
-    /// Takes the node out of its own view, as its peers do. So it owns no keys and leads no job any more.
+    /// Takes the node out of its own view, as its peers do. So it owns no keys and leads no job any
+    /// more.
     pub(crate) fn withdraw(&mut self, state: MemberState, clock: &Clock) {
         if !self.is_member() {
             return;
@@ -40,50 +50,33 @@ impl Published {
         let mut local = self.snapshot.local().clone();
         local.state = state;
         local.since = clock.time_of_day(clock.now());
-        local.record = Record::nothing();
         Arc::make_mut(&mut self.snapshot).set(local);
+        self.reach.state = NodeState::Stopped;
+        self.reach.not_ready = Some(NotReady::Stopped);
     }
 
-    /// Adds what the node knows now of the members in these events, and of itself. The caller sets the version.
-    pub(crate) fn update(&mut self, node: &Node, clock: &Clock, events: &[NodeEvent]) {
-        self.reach = node.reach();
+    /// Adds what the node knows now of these members, of the departed members, and of itself.
+    pub(crate) fn update(&mut self, node: &Node, clock: &Clock, mut changed: Vec<NodeName>) {
+        for member in self.snapshot.departed().iter().filter(|member| !member.is_local) {
+            // No event reports that the node has forgotten a departed member, or its record.
+            let view = node.member(&member.name);
+            if view.is_none_or(|view| {
+                !view.state.is_up() && !Arc::ptr_eq(&view.record, &member.record)
+            }) {
+                changed.push(member.name.clone());
+            }
+        }
         let is_member = self.is_member();
         // It is copied only if somebody still has the last one.
         let snapshot = Arc::make_mut(&mut self.snapshot);
         if is_member {
             snapshot.set(clock.member(node.local()));
         }
-        for name in events.iter().filter_map(changed_member) {
+        for name in &changed {
             match node.member(name) {
                 Some(view) => snapshot.set(clock.member(view)),
-                // It was down or has left, and is forgotten already.
                 None => snapshot.remove(name),
             }
         }
-        let mut forgotten = Vec::new();
-        for member in snapshot.departed() {
-            if !member.is_local && node.member(&member.name).is_none() {
-                forgotten.push(member.name.clone());
-            }
-        }
-        for name in &forgotten {
-            snapshot.remove(name);
-        }
-    }
-}
-
-/// Returns the other member that an event changes in the snapshot.
-const fn changed_member(event: &NodeEvent) -> Option<&NodeName> {
-    match event {
-        NodeEvent::Up(view)
-        | NodeEvent::Suspect(view)
-        | NodeEvent::Busy(view)
-        | NodeEvent::Recovered(view)
-        | NodeEvent::Unreachable(view)
-        | NodeEvent::Reachable(view)
-        | NodeEvent::Down(view)
-        | NodeEvent::Left(view)
-        | NodeEvent::Updated(view) => Some(&view.name),
-        _ => None,
     }
 }

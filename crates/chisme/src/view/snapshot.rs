@@ -68,12 +68,13 @@ impl Snapshot {
         }
     }
 
-    /// Returns this node. Once it has begun to leave or has stopped, it is not up, and has no tags or services.
+    /// Returns this node. Once it has begun to leave or has stopped, it is not up.
     pub fn local(&self) -> &Member {
         &self.local
     }
 
-    /// Returns the members that are up (alive or suspect), sorted by name. This node is one of them while it runs.
+    /// Returns the members that are up (alive or suspect), sorted by name. This node is one of them
+    /// while it runs.
     pub fn members(&self) -> &[Member] {
         &self.members
     }
@@ -83,8 +84,9 @@ impl Snapshot {
         self.members.iter().filter(|member| !member.is_local)
     }
 
-    /// Returns the members that are down or have left, sorted by name. The node forgets them after some time.
-    /// This node is among them once it has begun to leave or has stopped.
+    /// Returns the members that are down or have left, sorted by name, with their last tags and
+    /// services. The node drops these after some time, and later forgets the members. This node is
+    /// among them once it has begun to leave or has stopped.
     pub fn departed(&self) -> &[Member] {
         &self.departed
     }
@@ -123,7 +125,7 @@ impl Snapshot {
     /// first, then the others by name. Instances [in doubt](Instance::is_in_doubt) come last.
     pub fn instances(&self, service: &str) -> Vec<Instance> {
         let mut instances = Vec::new();
-        for member in std::iter::once(self.local()).chain(self.others()) {
+        for member in self.members_from_local() {
             for offered in member.record.services.values() {
                 if offered.name == service && offered.status.accepts_requests() {
                     instances.push(Instance { member: member.clone(), service: offered.clone() });
@@ -138,13 +140,18 @@ impl Snapshot {
     /// first, then the others by name.
     pub fn services(&self) -> BTreeMap<String, Vec<Instance>> {
         let mut services: BTreeMap<String, Vec<Instance>> = BTreeMap::new();
-        for member in std::iter::once(self.local()).chain(self.others()) {
+        for member in self.members_from_local() {
             for service in member.record.services.values() {
                 let instance = Instance { member: member.clone(), service: service.clone() };
                 services.entry(service.name.clone()).or_default().push(instance);
             }
         }
         services
+    }
+
+    /// Returns the members that are up, starting with this node.
+    fn members_from_local(&self) -> impl Iterator<Item = &Member> {
+        self.member(&self.local.name).into_iter().chain(self.others())
     }
 }
 

@@ -7,6 +7,7 @@ mod health;
 mod hung_runtime;
 mod lifecycle;
 mod messages;
+mod neighbours;
 mod ports;
 mod services;
 

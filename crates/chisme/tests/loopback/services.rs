@@ -19,17 +19,19 @@ async fn tags_reach_own_snapshot_and_peers() {
     let tag_of_a = |cluster: &Cluster, key: &str| {
         let name = "a@h".parse().expect("a name");
         let member = cluster.snapshot().member(&name).cloned();
-        member.and_then(|member| member.record.tags.get(key).cloned())
+        member.and_then(|member| member.record.tags.get(key).map(str::to_owned))
     };
     until(&b, |b| tag_of_a(b, "zone").as_deref() == Some("eu-1")).await;
 
     let mut events = b.events();
     assert!(matches!(events.next().await, Some(Event::Snapshot(_))));
     a.merge_tags([("rack", "b7")]).await.expect("a tag");
-    assert_eq!(a.record().tags.get("rack").map(String::as_str), Some("b7"));
+    assert_eq!(a.record().tags.get("rack"), Some("b7"));
     until(&b, |b| tag_of_a(b, "rack").is_some()).await;
     let updated = async {
-        while !matches!(events.next().await, Some(Event::Updated(m)) if m.record.tags.len() == 2) {}
+        while !matches!(events.next().await, Some(Event::Updated(m, _)) if m.record.tags.len() == 2)
+        {
+        }
     };
     timeout(SOON, updated).await.expect("an Updated");
     a.remove_tags(["zone"]).await.expect("a tag");
@@ -112,9 +114,9 @@ async fn invalid_change_is_quoted_and_not_applied() {
     let _kept = a.register(Service::new("billing", 8080)).await.expect("a service");
     let again = a.register(Service::new("billing", 8081)).await.expect_err("twice");
     assert_eq!(again, ChangeError::Record(RecordError::AlreadyRegistered("billing".to_owned())));
-    let long: Vec<(String, String)> = (0..5).map(|n| (n.to_string(), "x".repeat(4_000))).collect();
+    let long: Vec<(String, String)> = (0..5).map(|n| (n.to_string(), "x".repeat(14_000))).collect();
     let error = a.set_tags(long).await.expect_err("too long").to_string();
-    assert!(error.contains("would have 20") && error.contains("16384"), "{error}");
+    assert!(error.contains("would have 70") && error.contains("65536"), "{error}");
     let error = a.drain("mail").await.expect_err("not there").to_string();
     assert!(error.contains("\"mail\""), "{error}");
     assert_eq!((a.record().tags.len(), a.record().services.len()), (0, 1));

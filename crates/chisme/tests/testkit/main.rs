@@ -2,6 +2,7 @@
 
 mod coordination;
 mod examples;
+mod members;
 mod memory;
 #[cfg(feature = "turmoil")]
 mod quota;

@@ -269,7 +269,7 @@ impl DesiredState {
         if self.count_checks() > MAX_CHECKS {
             return Err(Refusal::TooManyChecks);
         }
-        let mut record = Record::default().with_tags(self.tags.clone());
+        let mut record = Record::default().with_tags((&self.tags).into());
         for service in self.services.values() {
             // Any registration may become the active one.
             let mut largest = Record::default();
@@ -282,7 +282,7 @@ impl DesiredState {
                     largest = alone;
                 }
             }
-            record.services.append(&mut largest.services);
+            largest.services.values().for_each(|service| record.services.insert(service.clone()));
         }
         Ok(record.check()?)
     }

@@ -26,7 +26,7 @@ impl DesiredState {
     /// Returns the record that the node publishes. It has the reasons of failures, and the
     /// addresses that probes have found, as far as they fit.
     pub(crate) fn record(&self) -> Record {
-        let mut record = Record::default().with_tags(self.tags.clone());
+        let mut record = Record::default().with_tags((&self.tags).into());
         let mut addresses = Vec::new();
         let mut reasons = Vec::new();
         let of_node = worst(self.node_checks.values());
@@ -35,7 +35,7 @@ impl DesiredState {
             let own: Vec<&Check> = active.checks.iter().chain(service.checks.values()).collect();
             let worst = worst(own.iter().copied().chain(of_node));
             let status = status(active.wanted_status(), worst);
-            record.services.insert(id.clone(), active.definition.clone().status(status));
+            record.services.insert(active.definition.clone().status(status));
 
             if let Some(ip) = own.iter().find_map(|check| check.result.address) {
                 addresses.push((id, ip));
@@ -96,12 +96,12 @@ fn add_details(
     let mut room = MAX_RECORD_BYTES.saturating_sub(record.encoded_len());
     for (id, ip) in addresses {
         let address = ip.to_string();
-        let service = record.services.get_mut(id).expect("it was added");
+        let service = &record.services[id];
         if !has_own_address(service)
             && let Some(rest) = room.checked_sub(address.len())
         {
             room = rest;
-            service.address = address;
+            record.services.insert(service.clone().address(&address));
         }
     }
     for (id, reason) in reasons {
@@ -109,8 +109,7 @@ fn add_details(
             continue;
         };
         room = rest;
-        let service = record.services.get_mut(id).expect("it was added");
-        service.metadata.insert(FAILURE_KEY.to_owned(), reason);
+        record.services.insert(record.services[id].clone().metadata(FAILURE_KEY, &reason));
     }
 }
 

@@ -73,7 +73,8 @@ impl Host {
 
     fn services(&self) -> Vec<String> {
         let mut lines = Vec::new();
-        for (id, service) in self.state.record().services {
+        for service in self.state.record().services.values() {
+            let id = &service.id;
             lines.push(format!("{id} {} {}", service.status, service.version).trim().to_owned());
         }
         lines

@@ -436,15 +436,18 @@ impl Run {
     fn compare(&self) {
         let record = self.agent.state.record();
         let mut found = Vec::new();
-        for (id, service) in &record.services {
-            found.push((id.as_str(), service.version.clone(), service.status));
+        for service in record.services.values() {
+            found.push((service.id.as_str(), service.version.clone(), service.status));
         }
         let mut expected = Vec::new();
         for (&id, service) in &self.model.services {
             expected.push((id, service.definition.version.to_string(), self.model.status(id)));
         }
         assert_eq!(found, expected);
-        assert_eq!(record.tags.get("zone").cloned(), self.model.zone.map(|zone| zone.to_string()));
+        assert_eq!(
+            record.tags.get("zone"),
+            self.model.zone.map(|zone| zone.to_string()).as_deref()
+        );
         let probes = self.model.services.values().filter(|service| service.probe.is_some());
         assert_eq!(self.agent.state.probes().len(), probes.count());
         let checks = self.model.ttls.len() + self.model.maintenance.len();

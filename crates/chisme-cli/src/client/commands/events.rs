@@ -44,6 +44,10 @@ fn event_text(event: &EventLine, has_colours: bool) -> String {
         line.push_str(": ");
         line.push_str(&cause.text);
     }
+    for (place, change) in event.changes.iter().enumerate() {
+        line.push_str(if place == 0 { ": " } else { "; " });
+        line.push_str(&change.text);
+    }
     format!("{line} ({} up)", event.n)
 }
 
@@ -62,6 +66,7 @@ mod tests {
             n: 2,
             detail: Some("10.0.0.7:4747".to_owned()),
             down_cause: None,
+            changes: Vec::new(),
         };
         assert_eq!(
             event_text(&event, false),

@@ -134,8 +134,12 @@ pub(crate) struct AgentArgs {
     /// Maximum number of other members; further nodes are rejected. Use the same value on all
     /// nodes, larger than the cluster size. If other members admit more, the agent logs a warning
     /// and lists up to twice this number. [default: 65536]
-    #[arg(long, value_name = "N", value_parser = values::member_count, help_heading = "Members")]
+    #[arg(long, value_name = "N", value_parser = values::count, help_heading = "Members")]
     pub(crate) max_members: Option<usize>,
+    /// Memory for the tags and services of other members, in MiB. At the limit, those of new
+    /// members stay unknown. [default: 64]
+    #[arg(long, value_name = "MIB", value_parser = values::count, help_heading = "Members")]
+    pub(crate) max_record_memory: Option<usize>,
     /// How long down members stay in the member list. `chisme forget` removes a member immediately,
     /// on all nodes. [default: 72h]
     #[arg(long, value_name = "DURATION", value_parser = values::retention, help_heading = "Members")]

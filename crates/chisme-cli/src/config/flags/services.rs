@@ -103,7 +103,7 @@ impl InstanceArgs {
             .address(&self.address)
             .version(&self.version);
         service.tags.clone_from(&self.tag);
-        service.metadata = values::unique(self.meta.clone())?;
+        service.metadata = (&values::unique(self.meta.clone())?).into();
         Ok(service)
     }
 }

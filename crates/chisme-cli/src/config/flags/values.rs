@@ -80,7 +80,7 @@ pub(super) fn retention(text: &str) -> Result<Duration, String> {
     }
 }
 
-pub(super) fn member_count(text: &str) -> Result<usize, String> {
+pub(super) fn count(text: &str) -> Result<usize, String> {
     match text.parse() {
         Ok(count) if count > 0 => Ok(count),
         _ => Err("expected a whole number above 0".to_owned()),

@@ -12,7 +12,7 @@ use crate::process::home_dir::tilde;
 /// Validates the tags and services of `file`, and returns the services by id.
 pub(super) fn services(file: &ConfigFile) -> Result<BTreeMap<String, Offer>, UsageError> {
     let path = tilde(&file.path);
-    let mut record = Record::default().with_tags(file.tags.clone());
+    let mut record = Record::default().with_tags((&file.tags).into());
     record.check().map_err(|problem| UsageError::new(format!("`tags` in {path}: {problem}")))?;
 
     let mut services = BTreeMap::new();

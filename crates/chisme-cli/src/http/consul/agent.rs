@@ -118,9 +118,9 @@ fn own_services(agent: &AgentState) -> BTreeMap<String, ServiceRow> {
     let snapshot = agent.cluster.snapshot();
     let member = snapshot.local();
     let mut rows = BTreeMap::new();
-    for (id, service) in agent.registry.state().record().services {
-        let instance = Instance { member: member.clone(), service };
-        rows.insert(id, ServiceRow::new(&instance));
+    for service in agent.registry.state().record().services.values() {
+        let instance = Instance { member: member.clone(), service: service.clone() };
+        rows.insert(service.id.clone(), ServiceRow::new(&instance));
     }
     rows
 }

@@ -59,6 +59,9 @@ pub(super) async fn wait_for_change(
         let mut events = agent.cluster.events();
         events.next().await;
         let listing = agent.catalog.listing()?;
+        if let Some(name) = service {
+            listing.check_known(name)?;
+        }
         let snapshot = match service {
             Some(name) if !query.select(&listing.snapshot, Some(name)).is_empty() => {
                 listing.with_service(name)?

@@ -101,9 +101,9 @@ pub(crate) async fn node(
 fn node_with_services(snapshot: &Snapshot, name: &str, cluster: &str) -> Option<serde_json::Value> {
     let member = snapshot.member(&name.parse().ok()?)?;
     let mut services = BTreeMap::new();
-    for (id, service) in &member.record.services {
+    for service in member.record.services.values() {
         let instance = Instance { member: member.clone(), service: service.clone() };
-        services.insert(id, ServiceRow::new(&instance));
+        services.insert(&service.id, ServiceRow::new(&instance));
     }
     Some(json!({ "Node": NodeRow::new(member, cluster), "Services": services }))
 }

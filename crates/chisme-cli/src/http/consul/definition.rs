@@ -146,7 +146,7 @@ impl ServiceDefinition {
         let mut service =
             Service::new(&self.name, self.port).id(id).address(address).weight(weight);
         service.tags = self.tags.into_iter().filter(|tag| !tag.is_empty()).collect();
-        service.metadata = self.meta;
+        service.metadata = (&self.meta).into();
         if !self.tagged_addresses.is_empty() {
             service =
                 service.metadata(TAGGED_ADDRESSES_KEY, &tagged_addresses(self.tagged_addresses));

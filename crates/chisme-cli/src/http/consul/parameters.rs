@@ -105,7 +105,9 @@ impl ConsulQuery {
     }
 
     pub(super) fn includes_member(&self, member: &Member) -> bool {
-        self.member_tags.iter().all(|(key, value)| member.record.tags.get(key) == Some(value))
+        self.member_tags
+            .iter()
+            .all(|(key, value)| member.record.tags.get(key) == Some(value.as_str()))
     }
 }
 

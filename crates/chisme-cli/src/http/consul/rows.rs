@@ -179,7 +179,7 @@ impl NodeRow {
             address: address(member),
             datacenter: cluster.to_owned(),
             tagged_addresses,
-            meta: member.record.tags.clone(),
+            meta: member.record.tags.to_map(),
         }
     }
 }
@@ -187,7 +187,7 @@ impl NodeRow {
 impl MemberRow {
     pub(super) fn new(member: &Member, cluster: &str) -> Self {
         let addr = member.endpoints.iter().next();
-        let mut tags = member.record.tags.clone();
+        let mut tags = member.record.tags.to_map();
         tags.insert("dc".to_owned(), cluster.to_owned());
         Self {
             name: member.name.to_string(),
@@ -226,7 +226,7 @@ impl ServiceRow {
 
 /// Returns the metadata of a service with its version, and without the reason of a failure, which its check has.
 fn metadata(service: &Service) -> BTreeMap<String, String> {
-    let mut metadata = service.metadata.clone();
+    let mut metadata = service.metadata.to_map();
     metadata.retain(|key, _| !key.starts_with(EXTRA_PREFIX));
     if service.status != ServiceStatus::Running {
         metadata.remove(FAILURE_KEY);
@@ -272,7 +272,7 @@ impl CheckRow {
             name: "status".to_owned(),
             status,
             notes: String::new(),
-            output: failure.cloned().unwrap_or_else(|| service.status.to_string()),
+            output: failure.map_or_else(|| service.status.to_string(), str::to_owned),
             service_id: service.id.clone(),
             service_name: service.name.clone(),
             service_tags: tags(service),

@@ -76,6 +76,8 @@ pub(crate) struct AntiEntropy {
     spread: TokenBucket,
     /// The sender of the last page, and the name hash up to which it went.
     last_page: Option<(Index, NameHash)>,
+    /// Whether the pages up to `last_page` have covered the name hashes from the start.
+    is_gap_free: bool,
     /// When this node started a comparison that has brought no page yet.
     unanswered_since: Option<Instant>,
 }
@@ -95,6 +97,7 @@ impl AntiEntropy {
             postponed: BTreeMap::new(),
             spread: TokenBucket::new(REBROADCAST_RATE, now),
             last_page: None,
+            is_gap_free: false,
             unanswered_since: None,
         }
     }
@@ -155,6 +158,7 @@ impl AntiEntropy {
             _ if cx.members.churn.slows_down(cx.now) => {
                 (self.wait * 2).clamp(BUSY_ROUND_INTERVAL, longest_in_churn(cx))
             }
+            0 if cx.local.awaits_member_list() => MIN_ROUND_INTERVAL,
             0 => (self.wait * 2).min(MAX_ROUND_INTERVAL),
             1..=MAX_QUICK_ROUNDS => MIN_ROUND_INTERVAL,
             _ => BUSY_ROUND_INTERVAL,
@@ -163,7 +167,7 @@ impl AntiEntropy {
         let Some(to) = cx.members.random_reached(cx.rng).map(Entry::id) else { return };
         cx.act(Action::Mtu(MtuSignal::RoundStarted));
         cx.counters.sync_rounds += 1;
-        if differed {
+        if differed || cx.local.awaits_member_list() {
             self.compare(to, cx);
         } else {
             let digest = cx.cluster_digest().to_u64();
@@ -209,10 +213,9 @@ impl AntiEntropy {
             }
             SyncBody::Buckets(theirs, longest) => {
                 let buckets = cx.bucket_digests().differences(&theirs);
-                if !buckets.is_empty() {
-                    let request = PageRequest { to: from, addr: peer.from, buckets, longest };
-                    self.serve_pages(request, None, cx);
-                }
+                // An empty page tells a newcomer that it lacks no member.
+                let request = PageRequest { to: from, addr: peer.from, buckets, longest };
+                self.serve_pages(request, None, cx);
             }
             SyncBody::Page(page) => self.answer_page(&page, from, peer.from, differed, cx),
             SyncBody::Next { buckets, above, longest } => {

@@ -143,12 +143,22 @@ impl AntiEntropy {
         }
     }
 
-    /// The pages of an answer follow each other. If there is a gap, one has not arrived.
+    /// The pages of an answer follow each other. If there is a gap, one has not arrived. If there
+    /// is none up to the last page, this node knows all members that the writer knows.
     fn check_order(&mut self, page: &SyncPage, from: Id, cx: &mut Context<'_>) {
         let last = self.last_page.replace((from.index, page.up_to));
-        let Some(above) = page.above else { return };
-        if last != Some((from.index, above)) {
-            cx.act(Action::Mtu(MtuSignal::PageLost));
+        match page.above {
+            None => self.is_gap_free = true,
+            Some(above) if last == Some((from.index, above)) => {}
+            Some(_) => {
+                self.is_gap_free = false;
+                cx.act(Action::Mtu(MtuSignal::PageLost));
+            }
+        }
+        // At the limit, the member table may have refused some rows.
+        self.is_gap_free &= cx.members.has_room_for_unverified();
+        if self.is_gap_free && page.up_to == NameHash::MAX {
+            cx.act(Action::MemberListComplete);
         }
     }
 }

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use super::boundary_checks::Boundary;
+use crate::types::Flags;
 use crate::types::Status;
 use crate::wire::envelope::{self, Header, Salt, Sequence};
 use crate::wire::tests::golden::ring;
@@ -214,6 +215,7 @@ impl World {
             name: format!("n{by}@host").parse().expect("valid"),
             endpoints: Endpoints::one(addr(by)),
             incarnation: 0,
+            flags: Flags::default(),
         };
         let mut datagram = envelope::start();
         body.append_to(&sender, &mut datagram);

@@ -4,8 +4,7 @@ use std::ops::Range;
 
 use bincode::{BorrowDecode, Encode};
 
-use crate::types::MAX_PUBLISHED_BYTES;
-use crate::types::NameHash;
+use crate::types::{MAX_PUBLISHED_BYTES, NameHash};
 use crate::{MAX_MESSAGE_BYTES, NodeName, Session};
 
 /// The length of every fragment but the last. One fragment fits the shortest datagram whatever the name of its sender, and
@@ -26,15 +25,17 @@ pub(crate) struct Origin {
     pub(crate) session: Session,
 }
 
-/// What a member publishes. Each kind has numbers of its own, from 1.
+/// What a member publishes. Records and messages each have numbers of their own, from 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) enum ContentKind {
     Record,
     Message,
+    /// The difference that leads to the record version with this number from the version before.
+    Delta,
 }
 
-/// Names one version of a record, or one message.
+/// Names one version of a record, its delta, or one message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) struct ContentId {
@@ -52,30 +53,41 @@ impl ContentId {
         Self { origin, kind: ContentKind::Message, number }
     }
 
+    pub(crate) const fn delta(origin: Origin, version: u64) -> Self {
+        Self { origin, kind: ContentKind::Delta, number: version }
+    }
+
     fn is_valid(&self) -> bool {
         (1..MAX_NUMBER).contains(&self.number)
     }
 }
 
-/// Some fragments of a record or message: one bit for each, the lowest for the first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, BorrowDecode)]
+/// Some fragments of a record or message: one bit for each, starting with the lowest bit of the
+/// first byte.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
-pub(crate) struct FragmentSet(pub(crate) u128);
+pub(crate) struct FragmentSet(pub(crate) Vec<u8>);
 
 impl FragmentSet {
-    pub(crate) const NONE: Self = Self(0);
-
-    pub(crate) const fn contains(self, index: u8) -> bool {
-        self.0 >> index & 1 == 1
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
 
-    pub(crate) const fn insert(&mut self, index: u8) {
-        self.0 |= 1 << index;
+    pub(crate) fn contains(&self, index: u16) -> bool {
+        self.0.get(usize::from(index / 8)).is_some_and(|byte| byte >> (index % 8) & 1 == 1)
     }
 
-    /// Returns whether the set has every fragment of content with `len` bytes.
-    pub(crate) fn is_complete(self, len: u16) -> bool {
-        (0..fragment_count(len)).all(|index| self.contains(index))
+    pub(crate) fn insert(&mut self, index: u16) {
+        let place = usize::from(index / 8);
+        if self.0.len() <= place {
+            self.0.resize(place + 1, 0);
+        }
+        self.0[place] |= 1 << (index % 8);
+    }
+
+    /// Returns the fragments of content with `len` bytes that are not in the set.
+    pub(crate) fn missing(&self, len: usize) -> impl Iterator<Item = u16> {
+        (0..fragment_count(len)).filter(|index| !self.contains(*index))
     }
 }
 
@@ -85,49 +97,79 @@ impl FragmentSet {
 pub(crate) struct Fragment {
     pub(crate) id: ContentId,
     /// The length of the whole content.
-    pub(crate) len: u16,
-    pub(crate) index: u8,
+    pub(crate) len: u32,
+    pub(crate) index: u16,
     pub(crate) bytes: Box<[u8]>,
 }
 
 impl Fragment {
+    /// Returns one fragment of a record or message.
+    pub(crate) fn of(id: ContentId, content: &[u8], index: u16) -> Self {
+        let len = u32::try_from(content.len()).expect("content has less than 100 kB");
+        Self { id, len, index, bytes: content[range_of(index, content.len())].into() }
+    }
+
     /// Returns all fragments of a record or message.
     pub(crate) fn all(id: ContentId, content: &[u8]) -> impl Iterator<Item = Self> {
-        let len = u16::try_from(content.len()).expect("content has less than 32 KiB");
-        let pieces = content.chunks(FRAGMENT_BYTES).zip(0..);
-        pieces.map(move |(bytes, index)| Self { id, len, index, bytes: bytes.into() })
+        (0..fragment_count(content.len())).map(move |index| Self::of(id, content, index))
+    }
+
+    pub(crate) const fn content_len(&self) -> usize {
+        self.len as usize
     }
 
     /// Returns where the bytes of this fragment belong in the content.
     pub(crate) fn range(&self) -> Range<usize> {
-        let start = usize::from(self.index) * FRAGMENT_BYTES;
-        start..usize::from(self.len).min(start + FRAGMENT_BYTES)
+        range_of(self.index, self.content_len())
     }
 
     fn is_valid(&self) -> bool {
         let max_len = match self.id.kind {
-            ContentKind::Record => MAX_PUBLISHED_BYTES,
+            ContentKind::Record | ContentKind::Delta => MAX_PUBLISHED_BYTES,
             // One more byte has the length of the topic.
             ContentKind::Message => MAX_MESSAGE_BYTES + 1,
         };
-        if !self.id.is_valid() || usize::from(self.len) > max_len {
+        if !self.id.is_valid() || self.content_len() > max_len {
             return false;
         }
-        self.index < fragment_count(self.len) && self.range().len() == self.bytes.len()
+        self.index < fragment_count(self.content_len()) && self.range().len() == self.bytes.len()
     }
 }
 
-fn fragment_count(len: u16) -> u8 {
-    u8::try_from(usize::from(len).div_ceil(FRAGMENT_BYTES)).expect("64 KiB are 241 fragments")
+fn range_of(index: u16, content_len: usize) -> Range<usize> {
+    let start = usize::from(index) * FRAGMENT_BYTES;
+    start..content_len.min(start + FRAGMENT_BYTES)
 }
 
-/// Asks for a record or message. A newer version of a record also answers it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, BorrowDecode)]
+fn fragment_count(len: usize) -> u16 {
+    u16::try_from(len.div_ceil(FRAGMENT_BYTES)).expect("content has at most 277 fragments")
+}
+
+/// Asks for a record, a delta or a message. A whole record of that or a newer version also answers
+/// the first two.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) struct Request {
     pub(crate) id: ContentId,
     /// The fragments that need not be sent.
     pub(crate) received: FragmentSet,
+    /// The maximum number of fragments in the answer.
+    pub(crate) limit: u8,
+}
+
+impl Request {
+    /// Returns the fragments of `content` that answer this request. `id` may name other content
+    /// than the requested one, which is then sent from its start.
+    pub(crate) fn answer(&self, id: ContentId, content: &[u8]) -> Vec<Item> {
+        let received = if id == self.id { &self.received } else { &FragmentSet::default() };
+        let indices = received.missing(content.len()).take(self.limit.into());
+        indices.map(|index| Item::Requested(Fragment::of(id, content, index))).collect()
+    }
+
+    fn is_valid(&self) -> bool {
+        let max_bytes = usize::from(fragment_count(MAX_PUBLISHED_BYTES)).div_ceil(8);
+        self.id.is_valid() && self.received.0.len() <= max_bytes
+    }
 }
 
 /// Says that a member has published messages up to this number. It has the name, because the member may be gone.
@@ -166,7 +208,7 @@ impl Item {
     /// paces their sender (`long_messages_arrive_without_missed`).
     pub(crate) fn broadcast_of(id: ContentId, content: &[u8]) -> Vec<Self> {
         match id.kind {
-            ContentKind::Record => Self::offer_if_long(id, content),
+            ContentKind::Record | ContentKind::Delta => Self::offer_if_long(id, content),
             ContentKind::Message => Fragment::all(id, content).map(Self::New).collect(),
         }
     }
@@ -194,7 +236,7 @@ impl Item {
     pub(super) fn is_valid(&self) -> bool {
         match self {
             Self::New(fragment) | Self::Requested(fragment) => fragment.is_valid(),
-            Self::Request(request) => request.id.is_valid(),
+            Self::Request(request) => request.is_valid(),
             Self::Offer(id) => id.is_valid(),
             Self::Ack(_) => true,
             Self::Checkpoint(last) => (1..MAX_NUMBER).contains(&last.number),

@@ -6,12 +6,12 @@ use bincode::{BorrowDecode, Encode};
 use bytes::Buf;
 
 use super::transfer::MAX_NUMBER;
-use crate::types::{Incarnation, NameHash, Status};
+use crate::types::{Flags, Incarnation, NameHash, Status};
 use crate::wire::{Malformed, decode_prefix, encode};
 use crate::{DownCause, DownReason, Endpoints, MemberState, NodeName, Session};
 
 /// The bytes of the shortest update: `a@b` at an IPv4 address, with varints of one byte.
-pub(crate) const MIN_UPDATE_LEN: usize = 21;
+pub(crate) const MIN_UPDATE_LEN: usize = 22;
 
 /// One update about one member.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, BorrowDecode)]
@@ -21,6 +21,7 @@ pub(crate) struct Update {
     pub(crate) endpoints: Endpoints,
     pub(crate) session: Session,
     pub(crate) incarnation: Incarnation,
+    pub(crate) flags: Flags,
     pub(crate) state: UpdateState,
 }
 
@@ -53,7 +54,13 @@ impl Update {
             }
             MemberState::Left => UpdateState::Left(0),
         };
-        Self { name, endpoints, session, incarnation: status.incarnation, state }
+        let flags = Flags::default();
+        Self { name, endpoints, session, incarnation: status.incarnation, flags, state }
+    }
+
+    pub(crate) const fn with_flags(mut self, flags: Flags) -> Self {
+        self.flags = flags;
+        self
     }
 
     /// Sets the cause, if the update is a Down.

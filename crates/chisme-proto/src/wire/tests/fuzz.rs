@@ -10,7 +10,7 @@ use proptest::option;
 use proptest::prelude::{Strategy, any, prop_oneof, proptest};
 use proptest::sample::{Index, select};
 
-use crate::types::{NameHash, ProbeToken, ShortId, Status};
+use crate::types::{Flags, NameHash, ProbeToken, ShortId, Status};
 use crate::wire::codec::Encode;
 use crate::wire::envelope::{HEADER_LEN, MAX_BODY};
 use crate::wire::{
@@ -56,6 +56,10 @@ fn endpoints() -> impl Strategy<Value = Endpoints> {
     })
 }
 
+fn flags() -> impl Strategy<Value = Flags> {
+    any::<u8>().prop_map(Flags::from_u8)
+}
+
 fn a_status() -> impl Strategy<Value = Status> {
     prop_oneof![
         4 => (select(MemberState::ALL), any::<u16>())
@@ -77,9 +81,9 @@ fn a_cause(names: &'static str) -> impl Strategy<Value = DownCause> {
 /// Valid updates with each state and each cause. `names` is a pattern.
 pub(super) fn an_update(names: &'static str) -> impl Strategy<Value = Update> {
     let usable = endpoints().prop_filter("no member has them", Endpoints::are_usable);
-    (a_name(names), a_session(), usable, a_status(), a_cause(names)).prop_map(
-        |(name, session, endpoints, status, cause)| {
-            Update::new(name, session, endpoints, status).with_cause(cause)
+    (a_name(names), a_session(), usable, a_status(), a_cause(names), flags()).prop_map(
+        |(name, session, endpoints, status, cause, flags)| {
+            Update::new(name, session, endpoints, status).with_cause(cause).with_flags(flags)
         },
     )
 }
@@ -106,8 +110,9 @@ struct Parts {
 }
 
 fn parts() -> impl Strategy<Value = Parts> {
-    let sender = (a_name(ANY_NAME), endpoints(), any::<u16>())
-        .prop_map(|(name, endpoints, incarnation)| Sender { name, endpoints, incarnation });
+    let sender = (a_name(ANY_NAME), endpoints(), any::<u16>(), flags()).prop_map(
+        |(name, endpoints, incarnation, flags)| Sender { name, endpoints, incarnation, flags },
+    );
     let numbers = (any::<u64>(), uniform16(any::<u8>()), any::<(u8, u8)>(), any::<u32>());
     let addrs = (an_addr(), option::of(an_addr()));
     let last = (vec(any::<u8>(), 0..600), vec(an_update(SHORT_NAME), 0..4));
@@ -204,8 +209,9 @@ impl Parts {
         items.truncate(1);
         items.extend(Fragment::all(record, &self.packet).skip(2).map(Item::Requested));
         items.push(Item::Request(Request {
-            id: record,
-            received: FragmentSet(self.nonce.0.into()),
+            id: ContentId::delta(origin, number),
+            received: FragmentSet(self.nonce.0.to_be_bytes().into()),
+            limit: self.versions.max,
         }));
         items.push(Item::Ack(number));
         items.push(Item::Offer(record));
@@ -292,7 +298,8 @@ proptest! {
         let varint = wincode::config::Configuration::default().with_varint_encoding();
         let Endpoints { v4, v6, .. } = update.endpoints;
         let session = update.session.to_u64().to_be_bytes();
-        let front = (update.name.as_str().to_owned(), v4, v6, session, update.incarnation);
+        let name = update.name.as_str().to_owned();
+        let front = (name, v4, v6, session, update.incarnation, update.flags.to_u8());
         if let Some(cause) = update.cause() {
             let millis = u32::try_from(cause.silence.as_millis()).expect("it was a u32");
             let reporter = cause.reported_by.as_ref().map(|name| name.as_str().to_owned());

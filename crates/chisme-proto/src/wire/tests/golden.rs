@@ -5,6 +5,7 @@
 
 use std::net::SocketAddr;
 
+use crate::types::Flags;
 use crate::wire::envelope::{self, Header, Opened, Salt, Sequence};
 use crate::wire::{
     Body, Challenge, Echo, EchoReply, Hello, HelloAck, Introduction, KeyOrder, KeysBody, Kind,
@@ -65,14 +66,15 @@ pub(crate) fn name(text: &str) -> NodeName {
 
 pub(super) fn sender() -> Sender {
     let endpoints = Endpoints::one(addr("10.0.0.7:4747"));
-    Sender { name: name("n1@host"), endpoints, incarnation: 0 }
+    Sender { name: name("n1@host"), endpoints, incarnation: 0, flags: Flags::default() }
 }
 
 /// Returns a sender with all optional fields, and with varints of several bytes.
 fn large_sender() -> Sender {
     let mut endpoints = Endpoints::one(addr("10.0.0.7:250"));
     endpoints.set(addr("[2001:db8::7]:4747"));
-    Sender { name: name("n1@host.example.com"), endpoints, incarnation: 251 }
+    let flags = Flags { has_record: true, accepts_lifelines: true };
+    Sender { name: name("n1@host.example.com"), endpoints, incarnation: 251, flags }
 }
 
 fn seal(sender: &Sender, receiver: Session, body: &Body<'_>) -> Vec<u8> {
@@ -197,6 +199,17 @@ fn further_addresses() {
 }
 
 #[test]
+fn sender_flags() {
+    let has_record = Flags { has_record: true, ..Flags::default() };
+    let listens = Flags { accepts_lifelines: true, ..Flags::default() };
+    for (name, flags) in [("flags: has record", has_record), ("flags: accepts lifelines", listens)]
+    {
+        check_body(name, &Sender { flags, ..sender() }, &Body::LeavingAck);
+    }
+    assert_eq!(Flags::from_u8(0xfd), has_record, "unknown flags are ignored");
+}
+
+#[test]
 fn echo_and_its_reply() {
     check_body(
         "echo",
@@ -304,7 +317,7 @@ fn hello_ack_is_shorter_than_hello() {
     let longest = name(&format!("n@{}", "h".repeat(253)));
     let mut endpoints = Endpoints::one(addr("10.0.0.7:4747"));
     endpoints.set(addr("[2001:db8::7]:4747"));
-    let sender = Sender { name: longest.clone(), endpoints, incarnation: u16::MAX };
+    let sender = Sender { name: longest.clone(), endpoints, incarnation: u16::MAX, ..sender() };
     let ack = HelloAck {
         nonce: Nonce(u64::MAX),
         versions: VersionRange { min: 255, max: 255 },
@@ -315,7 +328,7 @@ fn hello_ack_is_shorter_than_hello() {
     };
     let receiver = Session::from_u64(1);
     let largest = seal(&sender, receiver, &Body::HelloAck(ack));
-    assert_eq!(largest.len(), 401);
+    assert_eq!(largest.len(), 402);
 
     let to = addr("10.0.0.9:4747");
     let small = Hello { versions: VERSIONS, nonce: NONCE, to, wanted_name: None, sent_at: SENT_AT };

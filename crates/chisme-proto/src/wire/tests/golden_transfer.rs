@@ -4,8 +4,8 @@ use super::golden::{check, check_body_in, hex, sender};
 use crate::types::{MAX_PUBLISHED_BYTES, NameHash};
 use crate::wire::envelope::{self, HEADER_LEN, MAX_BODY, MAX_DATAGRAM, MIN_DATAGRAM};
 use crate::wire::{
-    Body, Checkpoint, ContentId, Fragment, FragmentSet, Item, Kind, Origin, Request,
-    message_from_bytes, message_to_bytes, parse, record_from_bytes, record_to_bytes,
+    Body, Checkpoint, ContentId, Fragment, FragmentSet, Item, Kind, Origin, Request, apply_delta,
+    delta_between, message_from_bytes, message_to_bytes, parse, record_from_bytes, record_to_bytes,
 };
 use crate::{MAX_MESSAGE_BYTES, MAX_NAME_LEN, Record, Service, ServiceStatus, Session};
 
@@ -27,7 +27,7 @@ fn is_valid(items: Vec<Item>) -> bool {
 
 #[test]
 fn record_content() {
-    let tags = [("zone".to_owned(), "eu-1".to_owned())].into();
+    let tags = [("zone", "eu-1")].into();
     let billing = Service::new("billing", 8080)
         .id("b-1")
         .address("db")
@@ -67,6 +67,16 @@ fn service_statuses() {
 }
 
 #[test]
+fn delta_content() {
+    let old = b"thirty-two bytes that are kept: old";
+    let new = b"thirty-two bytes that are kept: new";
+    let delta = delta_between(old, new);
+    check(FIXTURE, "delta content", &hex(&delta));
+    assert_eq!(apply_delta(old, &delta), Ok(new.to_vec()));
+    check_items("transfer: delta", Item::broadcast_of(ContentId::delta(origin(), 2), &delta));
+}
+
+#[test]
 fn message_content() {
     let bytes = message_to_bytes("cache", &[1, 2, 3]);
     check(FIXTURE, "message content", &hex(&bytes));
@@ -86,7 +96,7 @@ fn items() {
     let record = ContentId::record(origin(), 300);
     let last = Fragment::all(record, &[7; 275]).last().expect("it has two");
     check_items("transfer: requested", vec![Item::Requested(last)]);
-    let request = Request { id: record, received: FragmentSet(0b101) };
+    let request = Request { id: record, received: FragmentSet(vec![0b101, 1]), limit: 64 };
     check_items("transfer: request and ack", vec![Item::Request(request), Item::Ack(300)]);
     let checkpoint = Checkpoint { name: sender().name, session: origin().session, number: 7 };
     check_items("transfer: checkpoint", vec![Item::Checkpoint(checkpoint)]);
@@ -109,6 +119,7 @@ fn first_fragment(id: ContentId, len: usize) -> Vec<Item> {
 fn content_beyond_its_limit_is_malformed() {
     let limits = [
         (ContentId::record(origin(), 1), MAX_PUBLISHED_BYTES),
+        (ContentId::delta(origin(), 2), MAX_PUBLISHED_BYTES),
         (ContentId::message(origin(), 1), MAX_MESSAGE_BYTES + 1),
     ];
     for (id, limit) in limits {
@@ -138,7 +149,9 @@ fn longest_fragment_fits_the_shortest_datagram() {
     let mut sender = sender();
     sender.name = format!("{}@h", "n".repeat(MAX_NAME_LEN - 2)).parse().expect("valid");
     sender.endpoints.set("[2001:db8::7]:4747".parse().expect("valid"));
-    let items = first_fragment(ContentId::message(origin(), (1 << 62) - 1), 16_000);
+    sender.incarnation = u16::MAX;
+    let id = ContentId::record(origin(), (1 << 62) - 1);
+    let items = vec![Item::Requested(Fragment::of(id, &vec![0; MAX_PUBLISHED_BYTES], 270))];
     let mut sections = Vec::new();
     Body::Transfer(items).append_to(&sender, &mut sections);
     assert!(sections.len() + MAX_DATAGRAM - MAX_BODY <= MIN_DATAGRAM);
@@ -146,7 +159,7 @@ fn longest_fragment_fits_the_shortest_datagram() {
 
 #[test]
 fn record_of_many_tags_is_read() {
-    let tags = (0..2_500).map(|n| (format!("{n:x}"), String::new())).collect();
+    let tags = (0..10_000).map(|n| (format!("{n:x}"), String::new())).collect();
     let record = Record::default().with_tags(tags);
     assert_eq!(record.check(), Ok(()));
     assert!(record_from_bytes(&record_to_bytes(&record)) == Ok(record), "it is another");

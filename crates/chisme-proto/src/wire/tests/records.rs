@@ -7,16 +7,15 @@ use proptest::prelude::{Just, Strategy, any, prop_oneof, proptest};
 
 use crate::wire::{record_from_bytes, record_to_bytes};
 use crate::{
-    MAX_KEY_BYTES, MAX_RECORD_BYTES, MAX_VALUE_BYTES, Record, RecordEdit, RecordError, Service,
-    ServiceStatus,
+    MAX_KEY_BYTES, MAX_RECORD_BYTES, Record, RecordEdit, RecordError, Service, ServiceStatus, Tags,
 };
 
 fn tag(key: &str, value: &str) -> BTreeMap<String, String> {
     [(key.to_owned(), value.to_owned())].into()
 }
 
-fn a_map() -> impl Strategy<Value = BTreeMap<String, String>> {
-    btree_map("[a-z0-9_.-]{1,20}", ".{0,40}", 0..6)
+fn a_map() -> impl Strategy<Value = Tags> {
+    btree_map("[a-z0-9_.-]{1,20}", ".{0,40}", 0..6).prop_map(|map| Tags::from(&map))
 }
 
 fn a_record() -> impl Strategy<Value = Record> {
@@ -74,14 +73,12 @@ proptest! {
 #[test]
 fn limit_errors_name_the_cause() {
     let check = |record: Record| record.check().expect_err("too much").to_string();
-    let tags = |map| Record::default().with_tags(map);
+    let tags = |map| Record::default().with_tags(Tags::from(&map));
     let service = |service: Service| Record::default().with_service(service);
     let long = "k".repeat(MAX_KEY_BYTES + 1);
     assert!(check(tags(tag("", "x"))).contains("a tag must not be empty"));
     assert!(check(tags(tag(&long, "x"))).contains("128 bytes, but has 129"));
     assert!(check(tags(tag("a=b", "x"))).contains("\"a=b\" is not a valid tag: '='"));
-    let value = "v".repeat(MAX_VALUE_BYTES + 1);
-    assert!(check(tags(tag("a", &value))).contains("a value is limited to 4096 bytes"));
     assert!(
         check(service(Service::new("b c", 1))).contains("\"b c\" is not a valid service name: ' '")
     );
@@ -89,18 +86,33 @@ fn limit_errors_name_the_cause() {
     assert!(check(service(version)).contains("version of a service"));
     assert!(check(service(Service::new("b", 1).metadata("x\n", ""))).contains("metadata key"));
 
-    let many = (0..5).map(|n| (n.to_string(), "v".repeat(4_000))).collect();
+    let many = (0..5).map(|n| (n.to_string(), "v".repeat(14_000))).collect();
     let error = Record::default().edited(RecordEdit::SetTags(many)).expect_err("too long");
-    assert!(matches!(error, RecordError::TooLarge { bytes } if bytes > 20_000), "{error}");
+    assert!(matches!(error, RecordError::TooLarge { bytes } if bytes > 70_000), "{error}");
     assert!(error.to_string().contains(&MAX_RECORD_BYTES.to_string()));
 }
 
 #[test]
+fn one_value_may_use_the_whole_record() {
+    // The two counts, the key and the two lengths take the other bytes.
+    let longest = "v".repeat(MAX_RECORD_BYTES - 7);
+    let record = Record::default().edited(RecordEdit::SetTags(tag("a", &longest))).expect("fits");
+    assert!(record_from_bytes(&record_to_bytes(&record)) == Ok(record));
+
+    let longer = Record::default().with_tags([("a", longest + "v")].into());
+    assert_eq!(longer.check(), Err(RecordError::TooLarge { bytes: MAX_RECORD_BYTES + 1 }));
+    assert!(record_from_bytes(&record_to_bytes(&longer)).is_err());
+}
+
+#[test]
 fn edits_change_only_named_entries() {
-    let record = Record::default().with_tags(tag("a", "1"));
+    let record = Record::default().with_tags([("a", "1")].into());
     let edited = |edit| record.edited(edit);
     assert_eq!(edited(RecordEdit::MergeTags(tag("b", "2"))).expect("fine").tags.len(), 2);
-    assert_eq!(edited(RecordEdit::SetTags(tag("b", "2"))).expect("fine").tags, tag("b", "2"));
+    assert_eq!(
+        edited(RecordEdit::SetTags(tag("b", "2"))).expect("fine").tags.to_map(),
+        tag("b", "2")
+    );
     let gone = edited(RecordEdit::RemoveTags(vec!["a".to_owned(), "z".to_owned()]));
     assert!(gone.expect("fine").is_empty());
     let with = edited(RecordEdit::Register(Service::new("b", 1))).expect("fine");

@@ -1,9 +1,9 @@
-//! What the tests of messages share.
+//! What the tests of records and messages share.
 
 use std::time::Duration;
 
-use chisme_proto::{Instant, Received};
-use chisme_sim::{Simulation, secs};
+use chisme_proto::{Instant, Received, RecordEdit};
+use chisme_sim::{Simulation, millis, secs};
 
 /// Returns a cluster whose nodes have all joined long ago.
 pub(crate) fn settled(nodes: usize, seed: u64) -> Simulation {
@@ -41,4 +41,29 @@ pub(crate) fn stream(cluster: &mut Simulation, from: &[&str], per_second: u32, t
         number += 1;
         cluster.run_for(secs(1) / per_second);
     }
+}
+
+pub(crate) fn merge(key: &str, value: &str) -> RecordEdit {
+    RecordEdit::MergeTags([(key.to_owned(), value.to_owned())].into())
+}
+
+/// Waits until all running nodes know the current record of `of`. Returns the delay of each node.
+pub(crate) fn known_after(cluster: &mut Simulation, of: &str, limit: Duration) -> Vec<Duration> {
+    let since = cluster.now();
+    let wanted = cluster.known_of(of, of);
+    let mut waiting = cluster.running();
+    let mut times = Vec::new();
+    while !waiting.is_empty() {
+        let knows = |cluster: &Simulation, label: &String| cluster.known_of(label, of) == wanted;
+        let before = waiting.len();
+        waiting.retain(|label| !knows(cluster, label));
+        times.resize(times.len() + before - waiting.len(), cluster.now() - since);
+        assert!(
+            cluster.now() - since <= limit,
+            "seed {}: {waiting:?} do not know the record of {of} after {limit:?}",
+            cluster.rng_seed()
+        );
+        cluster.run_for(millis(5));
+    }
+    times
 }

@@ -2,7 +2,9 @@
 
 mod fixtures;
 mod gaps;
+mod large_records;
 mod leases;
+mod member_records;
 mod missed;
 mod publishing;
 mod pubsub;

@@ -1,44 +1,16 @@
 //! Records (tags and services) reach all nodes quickly, even if datagrams are lost.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
-use chisme_proto::{Event, Record, RecordEdit, RecordError, Service, ServiceStatus};
+use chisme_proto::{Record, RecordEdit, RecordError, ServiceStatus};
 use chisme_sim::{Simulation, few_seeds, millis, secs, seeds};
 
-fn tags(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
-    pairs.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())).collect()
-}
+use super::fixtures::{known_after, merge};
 
-fn merge(key: &str, value: &str) -> RecordEdit {
-    RecordEdit::MergeTags(tags(&[(key, value)]))
-}
-
-/// Returns an edit that creates a record of nearly 16 KiB. Its content depends on `n`.
+/// Returns an edit that creates a record of nearly 64 KiB. Its content depends on `n`.
 fn large(n: usize) -> RecordEdit {
-    let value = |i: usize| format!("{n}-{i}-").repeat(1_000)[..4_000].to_owned();
+    let value = |i: usize| format!("{n}-{i}-").repeat(4_000)[..16_000].to_owned();
     RecordEdit::SetTags((0..4).map(|i| (format!("k{i}"), value(i))).collect())
-}
-
-/// Waits until all running nodes know the current record of `of`. Returns the delay of each node.
-fn known_after(cluster: &mut Simulation, of: &str, limit: Duration) -> Vec<Duration> {
-    let since = cluster.now();
-    let wanted = cluster.known_of(of, of);
-    let mut waiting = cluster.running();
-    let mut times = Vec::new();
-    while !waiting.is_empty() {
-        let knows = |cluster: &Simulation, label: &String| cluster.known_of(label, of) == wanted;
-        let before = waiting.len();
-        waiting.retain(|label| !knows(cluster, label));
-        times.resize(times.len() + before - waiting.len(), cluster.now() - since);
-        assert!(
-            cluster.now() - since <= limit,
-            "seed {}: {waiting:?} do not know the record of {of} after {limit:?}",
-            cluster.rng_seed()
-        );
-        cluster.run_for(millis(5));
-    }
-    times
 }
 
 fn percentile(times: &mut [Duration], percent: usize) -> Duration {
@@ -53,7 +25,7 @@ fn tag_change_reaches_all_nodes() {
         cluster.edit_record("n0", merge("zone", "eu-1"));
         known_after(&mut cluster, "n0", secs(2));
         for label in cluster.running() {
-            assert_eq!(cluster.known_of(&label, "n0").tags, tags(&[("zone", "eu-1")]), "{label}");
+            assert_eq!(cluster.known_of(&label, "n0").tags, [("zone", "eu-1")].into(), "{label}");
         }
     }
 }
@@ -102,7 +74,7 @@ fn large_record_reaches_128_nodes_despite_loss() {
         println!(
             "128 nodes, {loss} lost, seed {seed}: {len} bytes known after {p50:?}, at worst {worst:?}"
         );
-        assert!(len > 16_000);
+        assert!(len > 64_000);
     }
 }
 
@@ -118,39 +90,11 @@ fn sync_repairs_a_missed_record_change() {
         cluster.edit_record("n0", merge("zone", "eu-2"));
         cluster.edit_record("n1", large(1));
         cluster.run_for(millis(2_500));
-        assert_eq!(cluster.known_of("n3", "n0").tags["zone"], "eu-1");
+        assert_eq!(&cluster.known_of("n3", "n0").tags["zone"], "eu-1");
         cluster.heal();
         let mut times = known_after(&mut cluster, "n0", secs(15));
         times.extend(known_after(&mut cluster, "n1", secs(15)));
         println!("seed {seed}: repaired after {:?}", percentile(&mut times, 100));
-    }
-}
-
-#[test]
-fn record_is_removed_and_restored_with_member() {
-    for seed in seeds(3) {
-        let mut cluster = Simulation::builder().nodes(5).rng_seed(seed).formed();
-        cluster.edit_record("n2", RecordEdit::Register(Service::new("billing", 80)));
-        known_after(&mut cluster, "n2", secs(2));
-        let since = cluster.now();
-        cluster.isolate("n2");
-        cluster.run_for(secs(40));
-        for label in ["n0", "n1", "n3", "n4"] {
-            assert!(cluster.known_of(label, "n2").is_empty(), "{label}");
-            for (at, event) in cluster.events_of(label) {
-                if let Event::Down(member) | Event::Left(member) = event
-                    && *at > since
-                {
-                    assert!(member.record.is_empty(), "{label}: {member:?}");
-                }
-            }
-        }
-        // n2 changes its record while it is isolated.
-        cluster.edit_record("n2", merge("while", "away"));
-        cluster.heal();
-        cluster.expect_complete_within(secs(60));
-        known_after(&mut cluster, "n2", secs(15));
-        assert_eq!(cluster.known_of("n0", "n2").tags["while"], "away");
     }
 }
 
@@ -164,11 +108,11 @@ fn restart_replaces_the_previous_record() {
         }
         known_after(&mut cluster, "n2", secs(2));
         // The first version of the new session is newer than the fifth of the old one.
-        cluster.setup("n2").config.record = Record::default().with_tags(tags(&[("zone", "eu-1")]));
+        cluster.setup("n2").config.record = Record::default().with_tags([("zone", "eu-1")].into());
         cluster.restart("n2");
         cluster.expect_complete_within(secs(60));
         known_after(&mut cluster, "n2", secs(10));
-        assert_eq!(cluster.known_of("n0", "n2").tags, tags(&[("zone", "eu-1")]));
+        assert_eq!(cluster.known_of("n0", "n2").tags, [("zone", "eu-1")].into());
 
         // A new process without a record does not keep the old record.
         cluster.setup("n2").config.record = Record::default();
@@ -186,7 +130,7 @@ fn concurrent_starts_exchange_all_records() {
         for n in 0..64 {
             let label = format!("n{n}");
             cluster.setup(&label).config.record =
-                Record::default().with_tags(tags(&[("number", &n.to_string())]));
+                Record::default().with_tags([("number", &n.to_string())].into());
             cluster.start(&label);
         }
         cluster.expect_complete_within(secs(60));
@@ -217,13 +161,13 @@ fn raised_session_keeps_its_record() {
         cluster.edit_record("n2", merge("run", "1"));
         known_after(&mut cluster, "n2", secs(2));
         let old = cluster.session("n2");
-        cluster.setup("n2").config.record = Record::default().with_tags(tags(&[("run", "2")]));
+        cluster.setup("n2").config.record = Record::default().with_tags([("run", "2")].into());
         cluster.setup("n2").clock_offset = -3_600;
         cluster.restart("n2");
         cluster.expect_complete_within(secs(20));
         known_after(&mut cluster, "n2", secs(10));
         assert!(cluster.session("n2") > old);
-        assert_eq!(cluster.known_of("n0", "n2").tags["run"], "2");
+        assert_eq!(&cluster.known_of("n0", "n2").tags["run"], "2");
     }
 }
 
@@ -258,8 +202,8 @@ fn merge_exchanges_records_changed_during_partition() {
             cluster.edit_record(&label, merge("side", side));
         }
         cluster.run_for(secs(5));
-        assert!(cluster.known_of("n9", "n0").is_empty(), "the record of a down member is removed");
-        assert_eq!(cluster.known_of("n1", "n0").tags["side"], "few");
+        assert_eq!(&cluster.known_of("n9", "n0").tags["side"], "none");
+        assert_eq!(&cluster.known_of("n1", "n0").tags["side"], "few");
         cluster.heal();
         cluster.expect_complete_within(secs(120));
         let since = cluster.now();
@@ -278,7 +222,7 @@ fn rapid_changes_cause_few_broadcasts() {
         cluster.run_for(millis(2));
     }
     known_after(&mut cluster, "n0", secs(2));
-    assert_eq!(cluster.known_of("n4", "n0").tags["n"], "499");
+    assert_eq!(&cluster.known_of("n4", "n0").tags["n"], "499");
     let published = cluster.counters("n0").records_published;
     assert!((4..=7).contains(&published), "{published} in a second");
 
@@ -296,14 +240,14 @@ fn rapid_changes_cause_few_broadcasts() {
 #[test]
 fn invalid_record_edit_is_not_published() {
     let mut cluster = Simulation::builder().nodes(3).rng_seed(1).formed();
-    let value = |_| "x".repeat(4_000);
+    let value = |_| "x".repeat(14_000);
     let tags = (0..5).map(|n| (n.to_string(), value(n))).collect();
     let request = cluster.edit_record("n0", RecordEdit::SetTags(tags));
     let paused = RecordEdit::SetStatus { name: "b".to_owned(), status: ServiceStatus::Paused };
     let other = cluster.edit_record("n0", paused);
     let answers = &cluster.log("n0").edited;
     let large =
-        |error: &RecordError| matches!(error, RecordError::TooLarge { bytes } if *bytes > 20_000);
+        |error: &RecordError| matches!(error, RecordError::TooLarge { bytes } if *bytes > 70_000);
     assert!(
         matches!(&answers[0], (id, Err(error)) if *id == request && large(error)),
         "{answers:?}"

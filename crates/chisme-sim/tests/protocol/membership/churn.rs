@@ -145,6 +145,6 @@ fn simulated_nodes_store_each_record_once() {
     start(&mut cluster, &labels(0..3));
     cluster.run_for(secs(3));
     let record = cluster.known_of("n1", "n0");
-    assert_eq!(record.tags["zone"], "a");
+    assert_eq!(&record.tags["zone"], "a");
     assert!(Arc::ptr_eq(&record, &cluster.known_of("n2", "n0")));
 }

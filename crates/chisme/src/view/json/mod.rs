@@ -65,7 +65,11 @@ pub struct Member {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "utoipa", schema(nullable = false))]
     pub rtt_us: Option<u64>,
-    /// The member's tags. Empty if the member is not up.
+    /// Whether `tags` and `services` are empty because the queried node does not have them. Present
+    /// only if true.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub record_unknown: bool,
+    /// The member's tags. A member that is down or has left keeps its last tags for a while.
     #[serde(default)]
     #[cfg_attr(feature = "utoipa", schema(required))]
     pub tags: BTreeMap<String, String>,
@@ -172,6 +176,7 @@ impl Member {
             session: member.session.to_string(),
             local: member.is_local,
             rtt_us: member.rtt().map(|rtt| u64::try_from(rtt.as_micros()).unwrap_or(u64::MAX)),
+            record_unknown: !member.is_record_known,
             tags: BTreeMap::new(),
             services: Vec::new(),
         }
@@ -181,7 +186,7 @@ impl Member {
 impl From<crate::Member> for Member {
     fn from(member: crate::Member) -> Self {
         Self {
-            tags: member.record.tags.clone(),
+            tags: member.record.tags.to_map(),
             services: member.record.services.values().map(Service::from).collect(),
             ..Self::without_record(&member)
         }
@@ -207,7 +212,7 @@ impl TryFrom<Member> for crate::Member {
         };
         let mut endpoints = Endpoints::default();
         json.addrs.into_iter().for_each(|addr| endpoints.set(addr));
-        let mut record = Record::default().with_tags(json.tags);
+        let mut record = Record::default().with_tags((&json.tags).into());
         for service in json.services {
             record = record.with_service(service.try_into().map_err(|e| invalid("services", e))?);
         }
@@ -227,6 +232,7 @@ impl TryFrom<Member> for crate::Member {
             down_cause,
             is_local: json.local,
             record: Arc::new(record),
+            is_record_known: !json.record_unknown,
             ..member
         })
     }
@@ -247,7 +253,7 @@ impl From<&chisme_proto::Service> for Service {
             port: service.port,
             status: service.status.to_string(),
             weight: service.weight,
-            metadata: service.metadata.clone(),
+            metadata: service.metadata.to_map(),
         }
     }
 }
@@ -261,7 +267,7 @@ impl TryFrom<Service> for chisme_proto::Service {
             .version(&json.version)
             .status(json.status.parse()?)
             .weight(json.weight);
-        service.metadata = json.metadata;
+        service.metadata = (&json.metadata).into();
         service.address = json.address;
         service.tags = json.tags;
         if !json.id.is_empty() {

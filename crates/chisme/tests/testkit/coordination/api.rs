@@ -187,7 +187,7 @@ async fn full_record_leaves_room_for_all_candidacies() {
     let cluster = node("a", network.host("a")).start().await.expect("it starts");
     let peer = node("b", network.host("b")).start().await.expect("it starts");
     for key in ["1", "2", "3", "4"] {
-        let service = Service::new(key, 1).metadata("filler", &"x".repeat(4_070));
+        let service = Service::new(key, 1).metadata("filler", &"x".repeat(16_358));
         cluster.register(service).await.expect("it just fits").keep();
     }
     let mut candidacies = Vec::new();

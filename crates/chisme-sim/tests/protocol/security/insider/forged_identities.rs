@@ -171,8 +171,8 @@ fn invented_members(first: u16, count: u16, victim: Option<[u8; 4]>) -> Vec<u8> 
         packet.extend_from_slice(&victim.unwrap_or([10, 200, high, low]));
         packet.extend_from_slice(&[251, 139, 18, 0]);
         packet.extend_from_slice(&(0x687d_902f_0000_0000 + u64::from(number)).to_be_bytes());
-        // First incarnation, alive.
-        packet.extend_from_slice(&[0, 0]);
+        // First incarnation, no flags, alive.
+        packet.extend_from_slice(&[0, 0, 0]);
     }
     section(BODY, &packet)
 }

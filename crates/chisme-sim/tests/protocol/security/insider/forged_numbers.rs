@@ -11,6 +11,7 @@ const REQUESTED: u8 = 1;
 const CHECKPOINT: u8 = 4;
 const RECORD: u8 = 0;
 const MESSAGE: u8 = 1;
+const DELTA: u8 = 2;
 
 fn varint(number: u64) -> Vec<u8> {
     [&[253][..], &number.to_le_bytes()].concat()
@@ -138,14 +139,42 @@ fn forged_record_version_does_not_last() {
             cluster.run_for(secs(40));
             let item = fragment(item, cluster.session("n1").to_u64(), RECORD, version, FORGED);
             forge(&mut cluster, &mut forger, &item);
-            assert_eq!(cluster.known_of("n2", "n1").tags["port"], "false", "the attack works");
+            assert_eq!(&cluster.known_of("n2", "n1").tags["port"], "false", "the attack works");
             cluster.run_for(secs(30));
             for label in ["n0", "n2", "n3", "n4"] {
                 assert_eq!(
-                    cluster.known_of(label, "n1").tags["port"],
+                    &cluster.known_of(label, "n1").tags["port"],
                     "true",
                     "{label}, seed {seed}"
                 );
+            }
+        }
+    }
+}
+
+/// A delta that does not fit the record is dropped, and one that fits is a forged version.
+#[test]
+fn forged_delta_does_not_last() {
+    const ADDS_RECORD: &[u8] = b"\x01\x01\x0d\x01\x04port\x05false\x00";
+    const COPIES_TOO_MUCH: &[u8] = b"\x01\x00\x00\xfa";
+    for seed in few_seeds(1, 5) {
+        for (delta, version) in [(ADDS_RECORD, 2), (ADDS_RECORD, 3), (COPIES_TOO_MUCH, 2)] {
+            let (mut cluster, mut forger, _) = cluster_with_forger(seed);
+            let tags = |port: &str| {
+                let long = ("long".to_owned(), "x".repeat(100));
+                RecordEdit::SetTags([long, ("port".to_owned(), port.to_owned())].into())
+            };
+            cluster.edit_record("n1", tags("1"));
+            cluster.run_for(secs(40));
+            let item = fragment(NEW, cluster.session("n1").to_u64(), DELTA, version, delta);
+            forge(&mut cluster, &mut forger, &item);
+            for port in ["2", "3"] {
+                cluster.edit_record("n1", tags(port));
+                cluster.run_for(secs(30));
+                for label in ["n0", "n2", "n3", "n4"] {
+                    let known = cluster.known_of(label, "n1");
+                    assert_eq!(&known.tags["port"], port, "{label}, {delta:?}, seed {seed}");
+                }
             }
         }
     }

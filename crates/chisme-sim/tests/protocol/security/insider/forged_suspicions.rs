@@ -44,7 +44,8 @@ fn update_about_n4(cluster: &Simulation, incarnation: u8, state: &[u8]) -> Vec<u
     // 10.0.0.5, port 4747, and no IPv6 address.
     body.extend_from_slice(&[1, 10, 0, 0, 5, 251, 139, 18, 0]);
     body.extend_from_slice(&cluster.session("n4").to_u64().to_be_bytes());
-    body.push(incarnation);
+    // The flags say that it has a record, and accepts lifelines.
+    body.extend([incarnation, 3]);
     body.extend_from_slice(state);
     section(BODY, &body)
 }

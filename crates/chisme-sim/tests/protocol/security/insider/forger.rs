@@ -68,7 +68,13 @@ impl Forger {
     /// Speaks in the present incarnation of `mad`. What it said before it refuted a suspicion does not count.
     pub(crate) fn be_current(&mut self, cluster: &Simulation) {
         let incarnation = u8::try_from(cluster.counters("mad").refutations).expect("few");
-        *self.sender.last_mut().expect("the incarnation is its last field") = incarnation;
+        let place = self.place_of_incarnation();
+        self.sender[place] = incarnation;
+    }
+
+    /// In the Sender section, only the flags follow the incarnation.
+    fn place_of_incarnation(&self) -> usize {
+        self.sender.len() - 2
     }
 
     /// Returns the Body section of a foca Gossip from `mad` to `receiver`, with a suspicion of each member in its incarnation.
@@ -80,7 +86,7 @@ impl Forger {
     ) -> Vec<u8> {
         let mut packet = vec![GOSSIP];
         packet.extend(short_id(self.session, "mad"));
-        packet.push(*self.sender.last().expect("the incarnation is its last field"));
+        packet.push(self.sender[self.place_of_incarnation()]);
         packet.extend(short_id(cluster.session(receiver).to_u64(), receiver));
         packet.extend(u16::try_from(suspects.len()).expect("few").to_be_bytes());
         for (label, incarnation) in suspects {
@@ -173,7 +179,10 @@ pub(crate) fn cluster_with_forger(seed: u64) -> (Simulation, Forger, Vec<Datagra
     cluster.edit_record("n4", tags("x".repeat(4_000)));
     cluster.edit_record("mad", tags("small".to_owned()));
     cluster.publish("n1", "cache", "text");
-    cluster.run_for(secs(5));
+    cluster.run_for(secs(1));
+    let short = [("short".to_owned(), "travels as a delta".to_owned())].into();
+    cluster.edit_record("n4", RecordEdit::MergeTags(short));
+    cluster.run_for(secs(4));
     cluster.partition(&["n1", "n2"]);
     cluster.run_for(secs(15));
     cluster.edit_record("n2", tags("meanwhile".to_owned()));

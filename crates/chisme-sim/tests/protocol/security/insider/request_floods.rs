@@ -20,8 +20,8 @@ fn ask_for_n4(cluster: &Simulation) -> Vec<u8> {
     let mut ask = vec![1, 2];
     ask.extend_from_slice(&Sha256::digest("n4@sim")[..16]);
     ask.extend_from_slice(&cluster.session("n4").to_u64().to_be_bytes());
-    // A record, its version, and the fragments that have arrived.
-    ask.extend_from_slice(&[0, 1, 0x1f]);
+    // A record, its version, the fragments that have arrived, and the limit of the answer.
+    ask.extend_from_slice(&[0, 2, 1, 0x1f, 64]);
     ask
 }
 
@@ -77,6 +77,8 @@ fn fruitless_syncs_become_rare() {
     for seed in 0..100 {
         let (mut cluster, mut forger, _) = cluster_with_forger(seed);
         cluster.run_for(secs(15));
+        // The real process would answer below the forged sequence numbers, which causes handshakes.
+        cluster.freeze("mad");
         let receiver = cluster.session("n0").to_u64().to_be_bytes();
         let before = cluster.counters("n0").sync_comparisons;
         // A peer sends a different digest eight times in two seconds.

@@ -1,0 +1,119 @@
+//! Keeps recent messages, deltas and record versions, to apply them in order and to answer members
+//! that lack them.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::wire::{ContentId, Origin};
+use crate::{Instant, Usage};
+
+/// How long content is kept.
+const RETENTION: Duration = Duration::from_secs(60);
+
+/// What each entry takes besides its bytes.
+const ENTRY_OVERHEAD: usize = 64;
+
+/// Recent content, up to `MAX_BYTES`. The oldest content makes room for new content.
+#[derive(Debug, Default)]
+pub(crate) struct ContentLog<const MAX_BYTES: usize> {
+    contents: BTreeMap<ContentId, Arc<[u8]>>,
+    /// When each entry arrived, the oldest first.
+    arrivals: VecDeque<(Instant, ContentId)>,
+    bytes: usize,
+}
+
+impl<const MAX_BYTES: usize> ContentLog<MAX_BYTES> {
+    pub(crate) const fn usage(&self, what: &'static str) -> Usage {
+        Usage::new(what, self.bytes, MAX_BYTES)
+    }
+
+    /// Adds content unless it is in the log, and drops the content beyond the limits.
+    pub(crate) fn add(&mut self, id: ContentId, bytes: Arc<[u8]>, now: Instant) {
+        if self.contents.contains_key(&id) {
+            return;
+        }
+        self.bytes += bytes.len() + ENTRY_OVERHEAD;
+        self.arrivals.push_back((now, id));
+        self.contents.insert(id, bytes);
+        while let Some(&(arrived, oldest)) = self.arrivals.front() {
+            if now - arrived < RETENTION && self.bytes <= MAX_BYTES {
+                break;
+            }
+            self.arrivals.pop_front();
+            self.remove(&oldest);
+        }
+    }
+
+    pub(crate) fn remove_messages_of(&mut self, origin: Origin) {
+        if self.first_message_of(origin, 0..=u64::MAX).is_none() {
+            return;
+        }
+        for (arrived, id) in std::mem::take(&mut self.arrivals) {
+            if id == ContentId::message(origin, id.number) {
+                self.remove(&id);
+            } else {
+                self.arrivals.push_back((arrived, id));
+            }
+        }
+    }
+
+    fn remove(&mut self, id: &ContentId) {
+        if let Some(bytes) = self.contents.remove(id) {
+            self.bytes -= bytes.len() + ENTRY_OVERHEAD;
+        }
+    }
+
+    pub(crate) fn get(&self, id: &ContentId) -> Option<&[u8]> {
+        self.contents.get(id).map(|bytes| &**bytes)
+    }
+
+    /// Returns the lowest of these numbers whose message is in the log.
+    pub(crate) fn first_message_of(
+        &self,
+        origin: Origin,
+        numbers: RangeInclusive<u64>,
+    ) -> Option<u64> {
+        let first = ContentId::message(origin, *numbers.start());
+        let last = ContentId::message(origin, *numbers.end());
+        self.contents.range(first..=last).next().map(|(id, _)| id.number)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Session;
+    use crate::types::NameHash;
+
+    type Log = ContentLog<{ 1024 * 1024 }>;
+
+    fn origin() -> Origin {
+        Origin { hash: NameHash::default(), session: Session::from_u64(7) }
+    }
+
+    fn add(log: &mut Log, number: u64, len: usize, millis: u64) {
+        let now = Instant::default() + Duration::from_millis(millis);
+        log.add(ContentId::message(origin(), number), vec![0; len].into(), now);
+    }
+
+    #[test]
+    fn new_message_displaces_those_older_than_a_minute() {
+        let mut log = Log::default();
+        for (number, millis) in [(2, 0), (3, 1), (6, 60_000)] {
+            add(&mut log, number, 10, millis);
+        }
+        assert_eq!(log.first_message_of(origin(), 1..=8), Some(3));
+        assert_eq!(log.first_message_of(origin(), 4..=5), None);
+    }
+
+    #[test]
+    fn log_has_a_limit_of_bytes() {
+        let mut log = Log::default();
+        for number in 1..=2_000 {
+            add(&mut log, number, 1_024 - ENTRY_OVERHEAD, number);
+        }
+        assert_eq!(log.first_message_of(origin(), 1..=2_000), Some(2_000 - 1_023));
+    }
+}

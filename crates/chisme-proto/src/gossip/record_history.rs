@@ -1,0 +1,115 @@
+//! The recent deltas and versions of records: applies deltas in order, and answers requests.
+//!
+//! A long record takes several round trips to fetch, and its owner may change it meanwhile. So a
+//! node that sends a version keeps it for further requests, and a node that fetches one keeps the
+//! deltas that follow. Without both, a newcomer would start again with each change.
+
+use crate::content_log::ContentLog;
+use crate::limit::{Rate, TokenBucket};
+use crate::wire::{
+    ContentId, ContentKind, Fragment, Item, Malformed, Origin, Published, Request, apply_delta,
+};
+use crate::{Instant, Usage};
+
+/// The limit of the deltas and old versions that are kept, in bytes.
+const MAX_HISTORY_BYTES: usize = 2 * 1024 * 1024;
+
+/// A member that is more versions behind gets the whole record instead of deltas.
+const MAX_DELTAS_PER_ANSWER: u64 = 16;
+
+/// The bytes of records that deltas may rebuild. A delta of 40 bytes makes this node decode a whole
+/// record, so a faulty member could otherwise keep it from answering probes.
+const REBUILD_RATE: Rate = Rate { per_second: 8 << 20, burst: 16 << 20 };
+
+#[derive(Debug)]
+pub(crate) struct RecordHistory {
+    log: ContentLog<MAX_HISTORY_BYTES>,
+    rebuilt: TokenBucket,
+}
+
+/// A version of a record that deltas have led to.
+pub(crate) struct Rebuilt {
+    pub(crate) version: u64,
+    pub(crate) bytes: Vec<u8>,
+}
+
+impl RecordHistory {
+    pub(crate) fn new(now: Instant) -> Self {
+        Self { log: ContentLog::default(), rebuilt: TokenBucket::new(REBUILD_RATE, now) }
+    }
+
+    pub(crate) const fn usage(&self) -> Usage {
+        self.log.usage("record_history_bytes")
+    }
+
+    pub(crate) fn delta(&self, origin: Origin, version: u64) -> Option<&[u8]> {
+        self.log.get(&ContentId::delta(origin, version))
+    }
+
+    pub(crate) fn add_delta(&mut self, id: ContentId, delta: Vec<u8>, now: Instant) {
+        self.log.add(id, delta.into(), now);
+    }
+
+    /// Applies the deltas that follow `known` without a gap, as far as the rate limit allows.
+    /// Returns `None` if there is none.
+    pub(crate) fn rebuild(
+        &mut self,
+        origin: Origin,
+        known: &Published,
+        now: Instant,
+    ) -> Result<Option<Rebuilt>, Malformed> {
+        let mut rebuilt: Option<Rebuilt> = None;
+        for version in known.version + 1.. {
+            let Some(delta) = self.log.get(&ContentId::delta(origin, version)) else { break };
+            let old = rebuilt.as_ref().map_or(&*known.encoded, |last| &last.bytes);
+            if !self.rebuilt.allow_many((old.len() + delta.len()) as u64, now) {
+                break;
+            }
+            rebuilt = Some(Rebuilt { version, bytes: apply_delta(old, delta)? });
+        }
+        Ok(rebuilt)
+    }
+
+    /// Returns the fragments that answer a request for a record or a delta. `current` is the latest
+    /// version that this node has.
+    pub(crate) fn answer(
+        &mut self,
+        request: &Request,
+        current: &Published,
+        now: Instant,
+    ) -> Vec<Item> {
+        let id = request.id;
+        if current.version < id.number {
+            return Vec::new();
+        }
+        let is_continued = !request.received.is_empty();
+        if is_continued && let Some(content) = self.log.get(&id) {
+            return request.answer(id, content);
+        }
+        if id.kind == ContentKind::Delta
+            && let Some(items) = self.answer_with_deltas(request, current.version)
+        {
+            return items;
+        }
+        let id = ContentId::record(id.origin, current.version);
+        if Fragment::all(id, &current.encoded).nth(1).is_some() {
+            self.log.add(id, current.encoded.clone(), now);
+        }
+        request.answer(id, &current.encoded)
+    }
+
+    /// Returns the requested delta, and the first fragment of each later delta up to `current`.
+    /// Returns `None` if one of them is missing.
+    fn answer_with_deltas(&self, request: &Request, current: u64) -> Option<Vec<Item>> {
+        let first = request.id;
+        if current - first.number >= MAX_DELTAS_PER_ANSWER {
+            return None;
+        }
+        let mut items = request.answer(first, self.log.get(&first)?);
+        for version in first.number + 1..=current {
+            let id = ContentId::delta(first.origin, version);
+            items.push(Item::Requested(Fragment::of(id, self.log.get(&id)?, 0)));
+        }
+        Some(items)
+    }
+}

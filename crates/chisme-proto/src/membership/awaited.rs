@@ -1,0 +1,56 @@
+//! The members that are hidden from users until their records arrive, and the end of each wait.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::types::Index;
+use crate::{Instant, MemberView};
+
+/// How long a member is awaited while no awaited record arrives. The records of a large cluster
+/// may take longer than that to download.
+pub(crate) const RECORD_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long a member is awaited in any case.
+const MAX_RECORD_WAIT: Duration = Duration::from_secs(60);
+
+#[derive(Debug, Default)]
+pub(super) struct Awaited {
+    waits: BTreeMap<Index, Wait>,
+    /// When the last awaited record arrived.
+    pub(super) last_arrival: Instant,
+}
+
+#[derive(Debug)]
+struct Wait {
+    since: Instant,
+    /// The departed member that users still see under this name.
+    view_before: Option<Box<MemberView>>,
+}
+
+impl Awaited {
+    pub(super) fn insert(&mut self, index: Index, view_before: Option<MemberView>, now: Instant) {
+        self.waits.insert(index, Wait { since: now, view_before: view_before.map(Box::new) });
+    }
+
+    /// Returns whether the member was awaited.
+    pub(super) fn remove(&mut self, index: Index) -> bool {
+        self.waits.remove(&index).is_some()
+    }
+
+    pub(super) fn view_before(&self, index: Index) -> Option<MemberView> {
+        self.waits.get(&index)?.view_before.as_deref().cloned()
+    }
+
+    /// Returns each member with the end of its wait.
+    pub(super) fn deadlines(&self) -> impl Iterator<Item = (Index, Instant)> {
+        self.waits.iter().map(|(index, wait)| {
+            let without_progress = wait.since.max(self.last_arrival) + RECORD_TIMEOUT;
+            (*index, without_progress.min(wait.since + MAX_RECORD_WAIT))
+        })
+    }
+
+    /// Returns whether a wait began at `time` or before.
+    pub(super) fn has_wait_since(&self, time: Instant) -> bool {
+        self.waits.values().any(|wait| wait.since <= time)
+    }
+}

@@ -1,0 +1,95 @@
+//! The records in the member table: which members wait for theirs, and the memory that all take.
+//!
+//! Users see a member only with its record. Until the record arrives, the member is *awaited*: the
+//! components treat it like any other member, and users still see what they saw before it came up.
+
+use std::sync::Arc;
+
+use super::entry::RecordState;
+use super::events::replaced;
+use super::{Entry, Members};
+use crate::types::{Id, Index};
+use crate::wire::Published;
+use crate::{Event, Instant, MemberView};
+
+impl Members {
+    /// Hides a member that has come up until its record arrives. Returns the Down of the process
+    /// that it replaces, if users saw that process up.
+    pub(super) fn await_record(
+        &mut self,
+        index: Index,
+        mut view_before: Option<MemberView>,
+        now: Instant,
+    ) -> Vec<Event> {
+        let mut events = Vec::new();
+        if let Some(old) = view_before.take_if(|old| old.state.is_up()) {
+            let down = replaced(old, now);
+            events.push(Event::Down(down.clone()));
+            view_before = Some(down);
+        }
+        self.awaited.insert(index, view_before, now);
+        self.change(index, |entry| entry.record_state = RecordState::Awaited);
+        events
+    }
+
+    /// Ends the wait for a record, if there is one. The caller publishes the member.
+    pub(super) fn end_wait(&mut self, index: Index) {
+        if self.awaited.remove(index)
+            && let Some(entry) = self.at_mut(index)
+        {
+            entry.record_state = RecordState::Unknown;
+        }
+    }
+
+    /// Replaces the record of a member, or marks it as unknown. Returns what users are told.
+    pub(crate) fn set_record(
+        &mut self,
+        id: &Id,
+        published: Option<Arc<Published>>,
+        now: Instant,
+    ) -> Vec<Event> {
+        let Some(entry) = self.exactly(id) else { return Vec::new() };
+        let old_view = self.view(entry);
+        if entry.is_record_awaited() && published.is_some() {
+            self.awaited.last_arrival = now;
+        }
+        self.end_wait(id.index);
+        self.change(id.index, |entry| {
+            entry.record_state =
+                if published.is_some() { RecordState::Known } else { RecordState::Unknown };
+            entry.record = published;
+        });
+        self.publish(id.index, old_view)
+    }
+
+    /// Restarts the timeouts of awaited records, because this process was stopped.
+    pub(crate) fn restart_record_timeouts(&mut self, now: Instant) {
+        self.awaited.last_arrival = now;
+    }
+
+    /// Returns the awaited members, each with the end of its wait.
+    pub(crate) fn awaited_records(&self) -> impl Iterator<Item = (Id, Instant)> {
+        let deadlines = self.awaited.deadlines();
+        deadlines.filter_map(|(index, deadline)| Some((self.at(index)?.id(), deadline)))
+    }
+
+    /// Returns whether a member is awaited that came up at `time` or before.
+    pub(crate) fn awaits_record_since(&self, time: Instant) -> bool {
+        self.awaited.has_wait_since(time)
+    }
+
+    /// Returns the memory that the records of all members take, in bytes.
+    pub(crate) const fn record_memory(&self) -> usize {
+        self.up_record_memory + self.departed_record_memory
+    }
+
+    /// Returns the part of that memory that belongs to members that are up.
+    pub(crate) const fn record_memory_of_up(&self) -> usize {
+        self.up_record_memory
+    }
+
+    /// Returns the departed members that still have their records.
+    pub(crate) fn departed_with_records(&self) -> impl Iterator<Item = &Entry> {
+        self.gone().filter(|entry| entry.record.is_some())
+    }
+}

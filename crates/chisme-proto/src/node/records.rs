@@ -1,0 +1,256 @@
+//! Records: publishes this node's versions, and fetches, stores and drops those of other members.
+//!
+//! The member table has the records, `transfer` moves them, and `record_history` has their deltas.
+
+use std::time::Duration;
+
+use super::Node;
+use crate::context::{Context, Spread, Timer};
+use crate::gossip::record_history::{Rebuilt, RecordHistory};
+use crate::gossip::transfer::{Content, Waiting};
+use crate::membership::{Entry, RECORD_TIMEOUT, StatusChange};
+use crate::types::Id;
+use crate::wire::{ContentId, ContentKind, Item, Malformed, Origin, Published, Request};
+use crate::{Change, Event, LeaseTime, Output};
+
+/// The record of this node.
+impl Node {
+    pub(super) fn publish_record(&mut self) {
+        let (id, bytes) = self.run(|components, cx| components.metadata.publish(cx));
+        self.local.progress.version = id.number;
+        self.broadcast_items(Item::broadcast_of(id, &bytes));
+        if id.kind == ContentKind::Delta {
+            self.components.record_history.add_delta(id, bytes, self.now);
+        }
+        self.components.anti_entropy.note_change(self.now);
+    }
+
+    /// Tells users that this node has changed.
+    pub(super) fn publish_own_changes(&mut self, changes: Vec<Change>) {
+        self.publish([Event::Updated(self.local(), changes)]);
+    }
+
+    /// Returns the fragments that answer a request for a record or a delta.
+    pub(super) fn answer_record_request(&mut self, request: Request, from: Id) -> Vec<Item> {
+        let origin = request.id.origin;
+        let current = if origin == self.local.origin() {
+            self.components.metadata.published()
+        } else {
+            let owner = self.members.in_session(origin.hash, origin.session);
+            owner.and_then(|owner| owner.record.as_deref())
+        };
+        let Some(current) = current else {
+            self.components.transfer.answer_later(request, from);
+            return Vec::new();
+        };
+        self.components.record_history.answer(&request, current, self.now)
+    }
+}
+
+/// The records of other members.
+impl Node {
+    /// Fetches the record of a member that has come up, and times that of a departed member.
+    /// `reporter` has told this node of the change.
+    pub(super) fn follow_record(&mut self, change: &StatusChange, reporter: Id) {
+        let Some(entry) = self.members.exactly(&change.id) else { return };
+        if !change.changes_who_is_up {
+            return;
+        }
+        if !entry.is_up() && entry.record.is_some() {
+            self.timers.set_earlier(Timer::Retention, self.now + self.record_retention());
+        }
+        if !entry.is_record_awaited() {
+            return;
+        }
+        if self.members.record_memory_of_up() >= self.config.max_record_memory {
+            return self.refuse_record(change.id);
+        }
+        self.timers.set_earlier(Timer::AwaitedRecords, self.now + RECORD_TIMEOUT);
+        self.fetch_record(entry.origin(), 1, reporter, Spread::No);
+    }
+
+    /// Reports a record as refused if it is a member's first, and there is no room for it.
+    pub(super) fn refuse_if_full(&mut self, origin: Origin) {
+        if self.members.record_memory_of_up() >= self.config.max_record_memory
+            && let Some(owner) = self.members.in_session(origin.hash, origin.session)
+            && owner.is_known_to_have_no_record()
+        {
+            self.refuse_record(owner.id());
+        }
+    }
+
+    /// Fetches what this node lacks to have a record in at least this version.
+    pub(super) fn fetch_record(&mut self, origin: Origin, version: u64, from: Id, spread: Spread) {
+        self.refuse_if_full(origin);
+        self.apply_deltas(origin, from, spread);
+        let Some(owner) = self.members.in_session(origin.hash, origin.session) else { return };
+        if owner.version() >= version || self.components.transfer.is_fetching_record(origin) {
+            return;
+        }
+        let id = match owner.version() {
+            0 => ContentId::record(origin, version),
+            known => ContentId::delta(origin, known + 1),
+        };
+        self.fetch(id, from, spread);
+    }
+
+    pub(super) fn add_delta(&mut self, id: ContentId, content: Content, from: Id) {
+        self.components.record_history.add_delta(id, content.bytes, self.now);
+        self.fetch_record(id.origin, id.number, from, content.spread);
+    }
+
+    pub(super) fn add_record(&mut self, id: ContentId, content: Content, from: Id) {
+        let Content { bytes, spread, waiting } = content;
+        let items = if spread == Spread::Yes { Item::broadcast_of(id, &bytes) } else { Vec::new() };
+        if self.store_record(&id, bytes).is_err() {
+            self.counters.transfers_refused += 1;
+            return;
+        }
+        self.broadcast_items(items);
+        self.apply_deltas(id.origin, from, spread);
+        for Waiting { member, request } in waiting {
+            let items = self.answer_record_request(request, member);
+            self.run(|components, cx| components.transfer.send(member, &items, cx));
+        }
+    }
+
+    /// Applies the deltas that follow the known version of a record.
+    fn apply_deltas(&mut self, origin: Origin, from: Id, spread: Spread) {
+        let owner = self.members.in_session(origin.hash, origin.session);
+        let Some(known) = owner.and_then(|owner| owner.record.as_deref()) else { return };
+        let first = known.version + 1;
+        let last = match self.components.record_history.rebuild(origin, known, self.now) {
+            Ok(None) => return,
+            Ok(Some(Rebuilt { version, bytes })) => {
+                self.store_record(&ContentId::record(origin, version), bytes).map(|()| version)
+            }
+            Err(malformed) => Err(malformed),
+        };
+        let Ok(last) = last else {
+            self.counters.transfers_refused += 1;
+            return self.fetch(ContentId::record(origin, first), from, Spread::No);
+        };
+        if spread == Spread::No {
+            return;
+        }
+        for version in first..=last {
+            if let Some(delta) = self.components.record_history.delta(origin, version) {
+                self.broadcast_items(Item::broadcast_of(ContentId::delta(origin, version), delta));
+            }
+        }
+    }
+
+    fn store_record(&mut self, id: &ContentId, bytes: Vec<u8>) -> Result<(), Malformed> {
+        let published = match &self.config.shared_records {
+            Some(shared) => shared.read(id, bytes)?,
+            None => Published::read(id.number, bytes)?,
+        };
+        let Some(entry) = self.members.find(id.origin.hash) else { return Ok(()) };
+        let owner = entry.id();
+        let had_services = entry.has_services();
+        if !entry.is_up() {
+            self.timers.set_earlier(Timer::Retention, self.now);
+        }
+        let events = self.members.set_record(&owner, Some(published), self.now);
+        self.publish_record_events(owner, events);
+        self.components.anti_entropy.note_change(self.now);
+        if !had_services {
+            self.check_new_addresses(owner);
+        }
+        self.limit_record_memory();
+        Ok(())
+    }
+
+    fn publish_record_events(&mut self, owner: Id, events: Vec<Event>) {
+        self.publish(events);
+        self.run(|components, cx| components.pubsub.deliver_held(owner, cx));
+    }
+
+    /// Shows the members whose records have not arrived in time.
+    pub(super) fn end_overdue_waits(&mut self) {
+        let awaited: Vec<_> = self.members.awaited_records().collect();
+        for (member, deadline) in awaited {
+            if deadline > self.now {
+                self.timers.set_earlier(Timer::AwaitedRecords, deadline);
+                continue;
+            }
+            self.counters.records_timed_out += 1;
+            self.drop_record(member);
+        }
+    }
+
+    /// Drops the records of the members that departed longer ago than the retention time.
+    pub(super) fn drop_expired_records(&mut self) {
+        let mut expired = Vec::new();
+        for entry in self.members.departed_with_records() {
+            let end = entry.since + self.record_retention();
+            if end <= self.now {
+                expired.push(entry.id());
+            } else {
+                self.timers.set_earlier(Timer::Retention, end);
+            }
+        }
+        for member in expired {
+            self.drop_record(member);
+        }
+    }
+
+    /// A member that is down stays a voter for one lease, and its candidacies are in its record.
+    fn record_retention(&self) -> Duration {
+        self.config.record_retention.clamp(LeaseTime::MAX.length(), self.config.forget_after)
+    }
+
+    /// Keeps the records within their memory limit. See `Config::max_record_memory`.
+    fn limit_record_memory(&mut self) {
+        while self.members.record_memory() > self.config.max_record_memory {
+            let oldest = self.members.departed_with_records().min_by_key(|entry| entry.since);
+            let Some(oldest) = oldest.map(Entry::id) else { break };
+            self.drop_record(oldest);
+        }
+        while self.members.record_memory() > self.config.room_for_records() {
+            let with_records = self.members.iter().filter(|entry| entry.record.is_some());
+            let Some(newest) = with_records.max_by_key(|entry| entry.since) else { break };
+            self.refuse_record(newest.id());
+        }
+        if self.members.record_memory_of_up() >= self.config.max_record_memory {
+            let awaited: Vec<_> = self.members.awaited_records().collect();
+            for (member, _) in awaited {
+                self.refuse_record(member);
+            }
+        }
+    }
+
+    fn refuse_record(&mut self, member: Id) {
+        self.counters.records_over_limit += 1;
+        if self.counters.records_over_limit == 1 {
+            tracing::warn!(
+                max_record_memory = self.config.max_record_memory,
+                "the tags and services of the members exceed max_record_memory, so those of new members stay unknown: raise the limit"
+            );
+        }
+        self.drop_record(member);
+    }
+
+    /// Marks the record of a member as unknown.
+    fn drop_record(&mut self, member: Id) {
+        let events = self.members.set_record(&member, None, self.now);
+        self.publish_record_events(member, events);
+        if !self.members.exactly(&member).is_some_and(Entry::is_up) {
+            self.output(Output::RecordsDropped);
+        }
+    }
+}
+
+/// Returns whether this node lacks a record version or its delta, and has room for it.
+pub(super) fn is_needed(id: &ContentId, history: &RecordHistory, cx: &Context<'_>) -> bool {
+    let Some(owner) = cx.members.in_session(id.origin.hash, id.origin.session) else {
+        return false;
+    };
+    if owner.record.is_none() && cx.members.record_memory_of_up() >= cx.config.max_record_memory {
+        return false;
+    }
+    if id.kind == ContentKind::Delta && history.delta(id.origin, id.number).is_some() {
+        return false;
+    }
+    owner.version() < id.number
+}

@@ -1,0 +1,211 @@
+//! A service that a member offers, and the set of all its services.
+
+use std::ops::Index;
+
+use super::record_limits::{check_address, check_keys, check_length, check_text};
+use super::{
+    MAX_RECORD_BYTES, MAX_SERVICE_NAME_BYTES, MAX_SERVICE_VERSION_BYTES, RecordError, Tags,
+    check_service_name, numbered,
+};
+
+/// One service that a member offers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Service {
+    /// The name by which clients find it: ASCII letters, digits, `_`, `-`, `.`, `/` and `#`.
+    pub name: String,
+    /// The instance id, unique among the services of its member. Defaults to the name.
+    pub id: String,
+    /// An IP address or a host name. If it is empty, the service is at the addresses of its member.
+    /// `0.0.0.0` and `::` stand for those of one family.
+    pub address: String,
+    /// Labels that select instances in DNS and in the Consul API, such as `primary`.
+    pub tags: Vec<String>,
+    /// Free text, such as `2.3.1`; may be empty.
+    pub version: String,
+    /// The port of the service, or 0 if it has none.
+    pub port: u16,
+    /// Whether the service accepts requests.
+    pub status: ServiceStatus,
+    /// The relative weight for weighted selection. An instance with weight 0 is not selected.
+    pub weight: u16,
+    /// Free-form key-value metadata.
+    pub metadata: Tags,
+}
+
+impl Service {
+    /// Creates a running service with weight 1, and without version and metadata. Port 0 means that
+    /// it has no port.
+    pub fn new(name: &str, port: u16) -> Self {
+        Self {
+            name: name.to_owned(),
+            id: name.to_owned(),
+            address: String::new(),
+            tags: Vec::new(),
+            version: String::new(),
+            port,
+            status: ServiceStatus::Running,
+            weight: 1,
+            metadata: Tags::default(),
+        }
+    }
+
+    /// Sets the id, so that one member can offer several instances of a service. It has no
+    /// whitespace, and at most [`MAX_SERVICE_NAME_BYTES`].
+    #[must_use]
+    pub fn id(mut self, id: &str) -> Self {
+        id.clone_into(&mut self.id);
+        self
+    }
+
+    /// Sets an IP address or a host name, for a service that is not at the address of its member.
+    #[must_use]
+    pub fn address(mut self, address: &str) -> Self {
+        address.clone_into(&mut self.address);
+        self
+    }
+
+    /// Adds a tag.
+    #[must_use]
+    pub fn tag(mut self, tag: &str) -> Self {
+        self.tags.push(tag.to_owned());
+        self
+    }
+
+    /// Sets the version, a free text of at most [`MAX_SERVICE_VERSION_BYTES`].
+    #[must_use]
+    pub fn version(mut self, version: &str) -> Self {
+        version.clone_into(&mut self.version);
+        self
+    }
+
+    /// Sets the status.
+    #[must_use]
+    pub fn status(mut self, status: ServiceStatus) -> Self {
+        self.status = status;
+        self
+    }
+
+    /// Sets the weight. Weighted selection skips a service with weight 0.
+    #[must_use]
+    pub const fn weight(mut self, weight: u16) -> Self {
+        self.weight = weight;
+        self
+    }
+
+    /// Adds a metadata entry, or changes its value.
+    #[must_use]
+    pub fn metadata(mut self, key: &str, value: &str) -> Self {
+        self.metadata.insert(key, value);
+        self
+    }
+
+    pub(super) fn check(&self) -> Result<(), RecordError> {
+        check_service_name(&self.name)?;
+        check_text("service id", &self.id, MAX_SERVICE_NAME_BYTES, char::is_whitespace)?;
+        for tag in &self.tags {
+            check_text("service tag", tag, MAX_RECORD_BYTES, char::is_control)?;
+        }
+        check_address(&self.address)?;
+        check_length("version of a service", &self.version, MAX_SERVICE_VERSION_BYTES)?;
+        check_keys("metadata key", &self.metadata)
+    }
+}
+
+numbered! {
+    /// The status of a service instance. Only [`Running`](Self::Running) and
+    /// [`Warning`](Self::Warning) instances receive traffic.
+    #[derive(Default)]
+    #[non_exhaustive]
+    pub enum ServiceStatus {
+        /// Not ready yet.
+        Starting = 0 "starting",
+        /// Accepts requests.
+        #[default]
+        Running = 1 "running",
+        /// Finishes its current requests and accepts no new ones.
+        Draining = 2 "draining",
+        /// Temporarily accepts no requests.
+        Paused = 3 "paused",
+        /// Accepts no requests, because a health check has failed.
+        Failing = 4 "failing",
+        /// Runs and accepts requests, but a health check reports overload or degradation.
+        Warning = 5 "warning",
+    }
+}
+
+impl ServiceStatus {
+    /// Returns whether an instance with this status counts as running, and receives traffic.
+    pub const fn accepts_requests(self) -> bool {
+        matches!(self, Self::Running | Self::Warning)
+    }
+}
+
+/// The services of a member, sorted by [id](Service::id).
+///
+/// It reads like a `BTreeMap` from ids to services, and takes less memory.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Services(Vec<Service>);
+
+impl Services {
+    /// Returns the service with this id.
+    pub fn get(&self, id: &str) -> Option<&Service> {
+        self.0.get(self.find(id).ok()?)
+    }
+
+    /// Returns whether a service has this id.
+    pub fn contains_key(&self, id: &str) -> bool {
+        self.find(id).is_ok()
+    }
+
+    /// Returns the number of services.
+    pub fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Returns whether there are no services.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns the ids in sorted order.
+    pub fn keys(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().map(|service| service.id.as_str())
+    }
+
+    /// Returns the services, sorted by id.
+    pub fn values(&self) -> std::slice::Iter<'_, Service> {
+        self.0.iter()
+    }
+
+    /// Adds a service, or replaces the service with its id.
+    pub fn insert(&mut self, service: Service) {
+        match self.find(&service.id) {
+            Ok(place) => self.0[place] = service,
+            Err(place) => self.0.insert(place, service),
+        }
+    }
+
+    /// Removes the service with this id, and returns it.
+    pub fn remove(&mut self, id: &str) -> Option<Service> {
+        Some(self.0.remove(self.find(id).ok()?))
+    }
+
+    /// Returns `None` unless the ids are in strictly ascending order.
+    pub(crate) fn from_sorted(services: Vec<Service>) -> Option<Self> {
+        services.is_sorted_by(|a, b| a.id < b.id).then_some(Self(services))
+    }
+
+    fn find(&self, id: &str) -> Result<usize, usize> {
+        self.0.binary_search_by(|service| service.id.as_str().cmp(id))
+    }
+}
+
+/// Panics if no service has this id.
+impl Index<&str> for Services {
+    type Output = Service;
+
+    fn index(&self, id: &str) -> &Service {
+        self.get(id).unwrap_or_else(|| panic!("there is no service {id:?}"))
+    }
+}

@@ -1,0 +1,153 @@
+//! A delta: the difference between the bytes of two versions of a record.
+//!
+//! A delta is a list of instructions that copy a range of the old version or add new bytes, as in
+//! VCDIFF (RFC 3284, section 3). It works on bytes, so that each member rebuilds the owner's exact
+//! encoding, and fragments from different members fit together.
+
+use bincode::{BorrowDecode, Encode};
+
+use super::{Malformed, decode_record, encode};
+use crate::types::MAX_PUBLISHED_BYTES;
+
+/// The shortest run of equal bytes that is found. A copy instruction takes up to 9 bytes.
+const BLOCK_BYTES: usize = 16;
+
+#[derive(Debug, Encode, BorrowDecode)]
+#[bincode(crate = "crate::wire::codec")]
+enum Instruction {
+    Copy { start: u32, len: u32 },
+    Add(Box<[u8]>),
+}
+
+/// Returns the delta that turns `old` into `new`.
+pub(crate) fn delta_between(old: &[u8], new: &[u8]) -> Vec<u8> {
+    let blocks = Blocks::of(old);
+    let mut instructions = Vec::new();
+    // The bytes of `new` before `done` have their instructions. The last copy ends at `old_end`.
+    let mut done = 0;
+    let mut old_end = 0;
+    let mut at = 0;
+    while let Some(block) = new.get(at..at + BLOCK_BYTES) {
+        let Some(found) = blocks.find(block, old_end) else {
+            at += 1;
+            continue;
+        };
+        let before = common_suffix(&old[..found], &new[done..at]);
+        let after = common_prefix(&old[found..], &new[at..]);
+        if at - before > done {
+            instructions.push(Instruction::Add(new[done..at - before].into()));
+        }
+        let start = (found - before) as u32;
+        instructions.push(Instruction::Copy { start, len: (before + after) as u32 });
+        at += after;
+        done = at;
+        old_end = found + after;
+    }
+    if done < new.len() {
+        instructions.push(Instruction::Add(new[done..].into()));
+    }
+    let mut delta = Vec::new();
+    encode(&instructions, &mut delta);
+    delta
+}
+
+/// Returns the bytes that `delta` makes of `old`.
+pub(crate) fn apply_delta(old: &[u8], delta: &[u8]) -> Result<Vec<u8>, Malformed> {
+    let (instructions, rest) = decode_record::<Vec<Instruction>>(delta)?;
+    if !rest.is_empty() {
+        return Err(Malformed);
+    }
+    let mut new = Vec::with_capacity(old.len());
+    for instruction in &instructions {
+        let bytes = match instruction {
+            Instruction::Copy { start, len } => {
+                let rest = old.get(*start as usize..).ok_or(Malformed)?;
+                rest.get(..*len as usize).ok_or(Malformed)?
+            }
+            Instruction::Add(bytes) => bytes,
+        };
+        if new.len() + bytes.len() > MAX_PUBLISHED_BYTES {
+            return Err(Malformed);
+        }
+        new.extend_from_slice(bytes);
+    }
+    Ok(new)
+}
+
+/// The aligned blocks of the old version with their offsets, sorted.
+struct Blocks<'a>(Vec<(&'a [u8], usize)>);
+
+impl<'a> Blocks<'a> {
+    fn of(bytes: &'a [u8]) -> Self {
+        let offsets = (0..).step_by(BLOCK_BYTES);
+        let mut blocks: Vec<_> = bytes.chunks_exact(BLOCK_BYTES).zip(offsets).collect();
+        blocks.sort_unstable();
+        Self(blocks)
+    }
+
+    /// Returns the offset of a block. Services resemble each other and keep their order, so the
+    /// first occurrence at or after `from` gives the longest copy.
+    fn find(&self, block: &[u8], from: usize) -> Option<usize> {
+        let next = self.0.partition_point(|entry| *entry < (block, from));
+        for place in [next, next.saturating_sub(1)] {
+            if let Some((bytes, offset)) = self.0.get(place)
+                && *bytes == block
+            {
+                return Some(*offset);
+            }
+        }
+        None
+    }
+}
+
+fn common_prefix(a: &[u8], b: &[u8]) -> usize {
+    a.iter().zip(b).take_while(|(a, b)| a == b).count()
+}
+
+fn common_suffix(a: &[u8], b: &[u8]) -> usize {
+    a.iter().rev().zip(b.iter().rev()).take_while(|(a, b)| a == b).count()
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::{any, proptest};
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn delta_rebuilds_the_new_version(
+            old in vec(0..3_u8, 0..400),
+            edits in vec((any::<usize>(), 0..40_usize, vec(0..3_u8, 0..40)), 0..5),
+        ) {
+            let mut new = old.clone();
+            for (at, removed, added) in edits {
+                let at = at % (new.len() + 1);
+                new.splice(at..new.len().min(at + removed), added);
+            }
+            assert_eq!(apply_delta(&old, &delta_between(&old, &new)), Ok(new));
+        }
+
+        #[test]
+        fn random_delta_causes_no_panic(old in vec(any::<u8>(), 0..8), delta in vec(0..6_u8, 0..12)) {
+            _ = apply_delta(&old, &delta);
+        }
+    }
+
+    fn copies(start: u32, len: u32, count: usize) -> Vec<u8> {
+        let instructions: Vec<_> = (0..count).map(|_| Instruction::Copy { start, len }).collect();
+        let mut delta = Vec::new();
+        encode(&instructions, &mut delta);
+        delta
+    }
+
+    #[test]
+    fn delta_stays_within_the_old_version_and_the_size_limit() {
+        let old = [0; 1_000];
+        assert!(apply_delta(&old, &copies(0, 1_000, MAX_PUBLISHED_BYTES / 1_000)).is_ok());
+        assert!(apply_delta(&old, &copies(0, 1_000, MAX_PUBLISHED_BYTES / 1_000 + 1)).is_err());
+        assert!(apply_delta(&old, &copies(1, 1_000, 1)).is_err());
+        assert!(apply_delta(&old, &copies(u32::MAX, u32::MAX, 1)).is_err());
+    }
+}

@@ -1,0 +1,207 @@
+//! Hosts with many services: a change costs what has changed, a newcomer is soon ready, and the
+//! memory of all records is limited.
+
+use chisme_proto::{MAX_RECORD_BYTES, Record, RecordEdit, Service, ServiceStatus};
+use chisme_sim::{Simulation, few_seeds, millis, secs, seeds};
+
+use super::fixtures::{known_after, merge};
+
+/// Returns a service as Nomad registers it for Traefik.
+fn shop(host: usize, number: u16) -> Service {
+    let name = format!("shop{number}");
+    let route = format!("traefik.http.routers.{name}");
+    let allocation = format!("{host:08x}-1111-2222-3333-{number:012x}");
+    Service::new(&name, 20_000 + number)
+        .id(&format!("_nomad-task-{allocation}-group-{name}-{name}-http"))
+        .address("10.0.0.1")
+        .metadata("external-source", "nomad")
+        .tag("traefik.enable=true")
+        .tag(&format!("{route}.rule=Host(`{name}.example.com`)"))
+        .tag(&format!("{route}.entrypoints=websecure"))
+        .tag(&format!("{route}.tls.certresolver=letsencrypt"))
+}
+
+fn host_record(host: usize, services: u16) -> Record {
+    (0..services).map(|number| shop(host, number)).fold(Record::default(), Record::with_service)
+}
+
+/// Returns a cluster in which all nodes have each other's services.
+fn hosts(nodes: usize, services: u16, seed: u64) -> Simulation {
+    let builder = Simulation::builder().nodes(nodes).rng_seed(seed);
+    let builder =
+        builder.configure(|host, setup| setup.config.record = host_record(host, services));
+    let mut cluster = builder.formed();
+    cluster.run_for(secs(30));
+    cluster
+}
+
+fn bytes_sent(cluster: &Simulation) -> u64 {
+    cluster.running().iter().map(|label| cluster.counters(label).bytes_sent).sum()
+}
+
+/// Returns the bytes that ten hosts send while each makes one change per second, for ten seconds.
+fn bytes_for_changes(services: u16, loss: f64, edit: fn(usize, u16) -> RecordEdit) -> u64 {
+    let mut cluster = hosts(10, services, 1);
+    cluster.loss(loss);
+    let before = bytes_sent(&cluster);
+    for round in 0..10 {
+        for host in 0..10 {
+            cluster.edit_record(&format!("n{host}"), edit(host, round));
+            cluster.run_for(millis(100));
+        }
+    }
+    for label in cluster.running() {
+        known_after(&mut cluster, &label, secs(10));
+    }
+    bytes_sent(&cluster) - before
+}
+
+fn change_tag(_: usize, round: u16) -> RecordEdit {
+    merge("load", &round.to_string())
+}
+
+fn drain_or_resume(host: usize, round: u16) -> RecordEdit {
+    let status = [ServiceStatus::Draining, ServiceStatus::Running][usize::from(round % 2)];
+    RecordEdit::SetStatus { name: shop(host, 0).id, status }
+}
+
+#[test]
+fn changed_tag_costs_at_most_twice_as_much_beside_a_full_record() {
+    for loss in [0.0, 0.1] {
+        let [empty, full] = [0, 200].map(|services| bytes_for_changes(services, loss, change_tag));
+        println!("a tag, {loss} lost: {empty} bytes beside no service, {full} beside 200");
+        assert!(full <= 2 * empty, "{loss} lost: {full} bytes, against {empty}");
+    }
+}
+
+#[test]
+fn drain_costs_at_most_twice_as_much_beside_a_full_record() {
+    for loss in [0.0, 0.1] {
+        let [one, full] =
+            [1, 200].map(|services| bytes_for_changes(services, loss, drain_or_resume));
+        println!("a drain, {loss} lost: {one} bytes for the only service, {full} for one of 200");
+        assert!(full <= 2 * one, "{loss} lost: {full} bytes, against {one}");
+    }
+}
+
+#[test]
+fn member_that_missed_many_changes_catches_up() {
+    for changes in [3, 40] {
+        let mut cluster = hosts(5, 200, 1);
+        cluster.freeze("n3");
+        cluster.isolate("n3");
+        for round in 0..changes {
+            cluster.edit_record("n0", change_tag(0, round));
+            cluster.run_for(millis(210));
+        }
+        cluster.heal();
+        cluster.thaw("n3");
+        let before = bytes_sent(&cluster);
+        known_after(&mut cluster, "n0", secs(15));
+        let got_whole_record = bytes_sent(&cluster) - before > MAX_RECORD_BYTES as u64 * 3 / 4;
+        assert_eq!(got_whole_record, changes == 40);
+    }
+}
+
+/// Starts a newcomer among 20 full hosts at 10 % loss, and checks that it is ready in 10 s.
+/// Meanwhile `each_100_ms` runs.
+fn expect_newcomer_ready(seed: u64, each_100_ms: fn(&mut Simulation, u16)) {
+    let mut cluster = hosts(20, 200, seed);
+    cluster.loss(0.1);
+    let since = cluster.now();
+    cluster.start("late");
+    for round in 0..100 {
+        each_100_ms(&mut cluster, round);
+        cluster.run_for(millis(100));
+        if cluster.connectivity("late").not_ready.is_none() {
+            break;
+        }
+    }
+    println!("seed {seed}: ready after {:?}", cluster.now() - since);
+    assert_eq!(cluster.connectivity("late").not_ready, None, "seed {seed}");
+    let members = cluster.members("late");
+    let services: usize = members.iter().map(|member| member.record.services.len()).sum();
+    assert_eq!(services, 20 * 200, "seed {seed}");
+    cluster.assert_never_down(&["late"]);
+}
+
+#[test]
+fn newcomer_to_20_full_hosts_is_ready_in_10_s_despite_loss() {
+    for seed in few_seeds(2, 10) {
+        expect_newcomer_ready(seed, |_, _| {});
+    }
+}
+
+#[test]
+fn newcomer_is_ready_in_10_s_while_all_records_change() {
+    for seed in few_seeds(1, 3) {
+        expect_newcomer_ready(seed, |cluster, round| {
+            for host in (usize::from(round % 2)..20).step_by(2) {
+                cluster.edit_record(&format!("n{host}"), change_tag(host, round));
+            }
+        });
+    }
+}
+
+/// Returns the members that are up, and whose records `n0` does not have.
+fn unknown_to_n0(cluster: &Simulation) -> Vec<String> {
+    let mut members = cluster.members("n0");
+    members.retain(|member| member.state.is_up() && !member.is_record_known);
+    let mut names: Vec<String> = members.iter().map(|member| member.name.to_string()).collect();
+    names.sort();
+    names
+}
+
+/// Starts `n0` with room for three records, and then `n1` to `n5` one after the other.
+fn cluster_at_memory_limit(seed: u64) -> Simulation {
+    let record = |host| host_record(host, 50);
+    let mut cluster = Simulation::new(seed);
+    cluster.setup("n0").config.max_record_memory =
+        3 * (record(0).memory_size() + record(0).encoded_len());
+    cluster.start("n0");
+    for host in 1..=5 {
+        let label = format!("n{host}");
+        cluster.setup(&label).config.record = record(host);
+        cluster.start(&label);
+        cluster.run_for(secs(1));
+    }
+    cluster
+}
+
+#[test]
+fn at_the_memory_limit_new_records_are_refused_and_changes_arrive() {
+    for seed in seeds(3) {
+        let mut cluster = cluster_at_memory_limit(seed);
+        cluster.assert_complete();
+        assert_eq!(unknown_to_n0(&cluster), ["n4@sim", "n5@sim"]);
+        assert_eq!(cluster.counters("n0").records_over_limit, 2);
+
+        cluster.edit_record("n1", RecordEdit::Register(shop(1, 50)));
+        known_after(&mut cluster, "n1", secs(1));
+
+        // The records of departed members make room.
+        cluster.leave("n2");
+        cluster.leave("n3");
+        cluster.expect_within(secs(40), "n0 has all records", |cluster| {
+            unknown_to_n0(cluster).is_empty()
+        });
+    }
+}
+
+#[test]
+fn growing_records_displace_the_newest_record() {
+    let mut cluster = cluster_at_memory_limit(1);
+    cluster.edit_record("n1", RecordEdit::Replace(host_record(1, 100)));
+    known_after(&mut cluster, "n1", secs(1));
+    assert_eq!(unknown_to_n0(&cluster), ["n3@sim", "n4@sim", "n5@sim"]);
+}
+
+#[test]
+fn refused_records_cause_little_traffic() {
+    let mut cluster = cluster_at_memory_limit(1);
+    cluster.run_for(secs(60));
+    let before = bytes_sent(&cluster);
+    cluster.run_for(secs(100));
+    let per_second = (bytes_sent(&cluster) - before) / 6 / 100;
+    assert!(per_second < 500, "each node sends {per_second} bytes per second");
+}

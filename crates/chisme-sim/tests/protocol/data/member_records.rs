@@ -1,0 +1,249 @@
+//! The record is part of the member: users see a member with its record, from its Up to the end of
+//! the retention time.
+
+use std::time::Duration;
+
+use chisme_proto::{
+    Change, Event, Instant, MemberState, NodeState, NotReady, Record, RecordEdit, Service,
+};
+use chisme_sim::{FaultId, Simulation, few_seeds, millis, secs, seeds};
+
+use super::fixtures::{known_after, merge, texts};
+
+fn tagged(value: &str) -> Record {
+    Record::default().with_tags([("zone", value)].into())
+}
+
+/// Returns a cluster in which each node has had a tag and a service since its start.
+fn cluster_with_records(nodes: usize, seed: u64) -> Simulation {
+    let builder = Simulation::builder().nodes(nodes).rng_seed(seed);
+    let builder = builder.configure(|number, setup| {
+        setup.config.record = tagged(&number.to_string()).with_service(Service::new("web", 80));
+    });
+    builder.formed()
+}
+
+fn is_ready(cluster: &Simulation, label: &str) -> bool {
+    cluster.connectivity(label).not_ready.is_none()
+}
+
+/// Checks that each event about a member has the record that the member started with.
+fn assert_events_have_records(cluster: &Simulation, label: &str) {
+    for (at, event) in cluster.events_of(label) {
+        let Some(member) = event.member() else { continue };
+        let has_record = member.is_record_known && member.record.services.contains_key("web");
+        assert!(has_record, "seed {}: {label} at {at:?}: {event:?}", cluster.rng_seed());
+    }
+}
+
+#[test]
+fn all_events_have_the_record_despite_loss() {
+    for seed in seeds(10) {
+        let mut cluster = cluster_with_records(12, seed);
+        cluster.loss(0.3);
+        cluster.restart("n3");
+        cluster.kill("n4");
+        cluster.crash("n5");
+        cluster.leave("n6");
+        cluster.run_for(secs(15));
+        cluster.start("n4");
+        cluster.partition(&["n1", "n2"]);
+        cluster.run_for(secs(15));
+        cluster.start("n5");
+        cluster.heal();
+        cluster.expect_complete_within(secs(60));
+        assert!(cluster.count_kind("down", Instant::default()) > 0);
+        for label in cluster.running() {
+            assert_events_have_records(&cluster, &label);
+        }
+    }
+}
+
+#[test]
+fn node_is_ready_only_with_all_members_and_records() {
+    for seed in few_seeds(10, 50) {
+        let mut cluster = cluster_with_records(20, seed);
+        cluster.run_for(secs(10));
+        cluster.loss(0.3);
+        cluster.restart("n7");
+        cluster.expect_within(secs(30), "n7 is ready", |cluster| is_ready(cluster, "n7"));
+        let members = cluster.members("n7");
+        assert_eq!(members.len(), 19, "seed {seed}");
+        assert!(members.iter().all(|member| !member.record.is_empty()), "seed {seed}");
+    }
+}
+
+#[test]
+fn member_without_a_record_is_not_awaited() {
+    let mut cluster = Simulation::builder().nodes(3).rng_seed(1).formed();
+    cluster.start("late");
+    cluster.expect_complete_within(millis(100));
+    assert!(is_ready(&cluster, "late"));
+    assert!(cluster.members("late").iter().all(|member| member.is_record_known));
+}
+
+/// Starts `far`, with a record whose fragments do not pass the network. All else does.
+fn start_member_with_blocked_record(cluster: &mut Simulation) -> FaultId {
+    cluster.setup("far").config.record = tagged(&"x".repeat(2_000));
+    let fault = cluster.begin_fault("link = { from = 'all', to = 'all', is = { mtu = 640 } }");
+    cluster.start("far");
+    fault
+}
+
+#[test]
+fn member_appears_without_a_record_that_cannot_be_had() {
+    let mut cluster = cluster_with_records(3, 1);
+    let since = cluster.now();
+    let fault = start_member_with_blocked_record(&mut cluster);
+    cluster.run_for(secs(9));
+    assert_eq!(cluster.member("n0", "far"), None);
+    cluster.run_for(secs(2));
+    let member = cluster.member("n0", "far").expect("it has appeared");
+    assert!(!member.is_record_known && member.record.is_empty());
+    assert_eq!(cluster.counters("n0").records_timed_out, 1);
+
+    cluster.end_fault(fault);
+    known_after(&mut cluster, "far", secs(35));
+    assert_eq!(cluster.changes("n0", since), ["up far", "updated far"]);
+    let (_, Event::Updated(member, changes)) = cluster.events_of("n0").last().expect("two") else {
+        panic!("the last event is no update");
+    };
+    assert!(member.is_record_known);
+    assert_eq!(changes[0], Change::RecordKnown);
+}
+
+#[test]
+fn node_becomes_ready_without_a_record_that_cannot_be_had() {
+    let mut cluster = cluster_with_records(3, 1);
+    cluster.setup("late");
+    start_member_with_blocked_record(&mut cluster);
+    cluster.run_for(secs(15));
+    cluster.start("late");
+    cluster.run_for(secs(9));
+    let connectivity = cluster.connectivity("late");
+    assert_eq!(connectivity.state, NodeState::Joining);
+    assert_eq!(connectivity.not_ready, Some(NotReady::Syncing));
+    cluster.expect_within(secs(2), "it is ready", |cluster| is_ready(cluster, "late"));
+    assert!(!cluster.member("late", "far").expect("it is listed").is_record_known);
+}
+
+#[test]
+fn detector_does_not_wait_for_a_record() {
+    let mut cluster = cluster_with_records(3, 1);
+    let since = cluster.now();
+    start_member_with_blocked_record(&mut cluster);
+    cluster.run_for(secs(1));
+    cluster.crash("far");
+    cluster.run_for(secs(30));
+    // It was down before the wait for its record ended.
+    assert_eq!(cluster.count("up far", since), 0);
+    cluster.assert_complete();
+}
+
+#[test]
+fn message_of_a_new_member_follows_its_up() {
+    for seed in seeds(10) {
+        let mut cluster = cluster_with_records(8, seed);
+        cluster.run_for(secs(10));
+        cluster.setup("late").config.record = tagged(&"x".repeat(60_000));
+        cluster.start("late");
+        cluster.publish("late", "cache", "hello");
+        cluster.run_for(secs(5));
+        for label in ["n0", "n3", "n7"] {
+            assert_eq!(texts(&cluster, label), ["hello"], "seed {seed}");
+            let (received, _) = cluster.received_by(label).last().expect("there is one");
+            let up = cluster.when(label, "up late", Instant::default()).expect("it is up");
+            assert!(up <= *received, "seed {seed}: {label}");
+        }
+    }
+}
+
+#[test]
+fn departed_member_keeps_its_record_for_the_retention_time() {
+    const RETENTION: Duration = secs(300);
+    let builder = Simulation::builder().nodes(4).rng_seed(1).service(Service::new("web", 80));
+    let mut cluster =
+        builder.configure(|_, setup| setup.config.record_retention = RETENTION).formed();
+    cluster.run_for(secs(10));
+    cluster.kill("n2");
+    cluster.leave("n3");
+    cluster.run_for(RETENTION - secs(1));
+    for (label, state) in [("n2", MemberState::Down), ("n3", MemberState::Left)] {
+        let member = cluster.member("n0", label).expect("it is remembered");
+        assert_eq!((member.state, member.record.services.len()), (state, 1));
+    }
+    cluster.run_for(secs(2));
+    for label in ["n2", "n3"] {
+        let member = cluster.member("n0", label).expect("it is remembered");
+        assert!(member.record.is_empty() && !member.is_record_known, "{member:?}");
+    }
+}
+
+#[test]
+fn returning_member_has_its_last_record_and_then_its_changes() {
+    for (seed, away) in seeds(3).zip([40, 400].into_iter().cycle()) {
+        let mut cluster = cluster_with_records(5, seed);
+        cluster.isolate("n2");
+        cluster.run_for(secs(away));
+        cluster.edit_record("n2", merge("while", "away"));
+        cluster.heal();
+        cluster.expect_complete_within(secs(60));
+        known_after(&mut cluster, "n2", secs(15));
+        assert_events_have_records(&cluster, "n0");
+    }
+}
+
+/// Returns what a reader knows about the tags of `n1` if it only applies the listed changes.
+fn replay_changes(cluster: &Simulation, label: &str) -> Record {
+    let mut record = Record::default();
+    for (_, event) in cluster.events_of(label) {
+        match event {
+            Event::Up(member) if member.name.as_str() == "n1@sim" => {
+                record = Record::clone(&member.record);
+            }
+            Event::Updated(_, changes) => changes.iter().for_each(|one| apply(one, &mut record)),
+            _ => {}
+        }
+    }
+    record
+}
+
+fn apply(change: &Change, record: &mut Record) {
+    match change {
+        Change::Tag { key, old, new } => {
+            assert_eq!(record.tags.get(key), old.as_deref());
+            record.tags.remove(key);
+            record.tags.extend(new.as_ref().map(|value| (key, value)));
+        }
+        Change::Service { id, old, new } => {
+            assert_eq!(record.services.remove(id).as_ref(), old.as_deref());
+            if let Some(service) = new {
+                record.services.insert(Service::clone(service));
+            }
+        }
+        other => panic!("nobody has made this change: {other}"),
+    }
+}
+
+#[test]
+fn listed_changes_lead_to_the_current_record() {
+    for seed in seeds(5) {
+        let mut cluster = cluster_with_records(6, seed);
+        cluster.loss(0.3);
+        for step in 0..60_u16 {
+            let name = format!("k{}", step % 7);
+            let edit = match step % 5 {
+                0 | 1 => merge(&name, &step.to_string().repeat(200)),
+                2 => RecordEdit::RemoveTags(vec![name]),
+                3 => RecordEdit::Put(Service::new(&name, step)),
+                _ => RecordEdit::Deregister(name),
+            };
+            cluster.edit_record("n1", edit);
+            cluster.run_for(millis(150));
+        }
+        known_after(&mut cluster, "n1", secs(30));
+        for label in ["n0", "n2", "n5"] {
+            assert_eq!(replay_changes(&cluster, label), *cluster.known_of("n1", "n1"));
+        }
+    }
+}

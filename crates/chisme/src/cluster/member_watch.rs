@@ -1,0 +1,96 @@
+//! A stream of the member list.
+
+use std::pin::Pin;
+use std::task::{self, Poll};
+
+use futures_core::Stream;
+
+use super::handle::Cluster;
+use super::list_watch::{ListWatch, Update};
+use crate::view::member::Member;
+
+impl Cluster {
+    /// Watches the members that are up, including this node. [`MemberWatch::next`] returns whole
+    /// lists, and [`MemberWatch::next_changes`] only what has changed.
+    ///
+    /// ```no_run
+    /// # async fn run(cluster: chisme::Cluster) {
+    /// let mut watch = cluster.watch_members();
+    /// while let Some(members) = watch.next().await {
+    ///     for member in members {
+    ///         println!("{} is in {:?}", member.name, member.record.tags.get("zone"));
+    ///     }
+    /// }
+    /// # }
+    /// ```
+    pub fn watch_members(&self) -> MemberWatch {
+        let snapshots = self.channels().snapshots.clone();
+        MemberWatch(ListWatch::new(snapshots, Box::new(|snapshot| snapshot.members().to_vec())))
+    }
+}
+
+/// A change to the members that are up. A process restart removes the old member and adds a new
+/// one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum MemberChange {
+    /// A member came up.
+    Added(Member),
+    /// A member's tags, services, addresses, or suspect, busy or reachability state changed.
+    Changed(Member),
+    /// A member is no longer up. It has the values with which it was last reported.
+    Removed(Member),
+}
+
+/// Reports the members that are up whenever they change. It does not keep the node running.
+///
+/// It also implements `Stream`, and yields the full member list.
+#[derive(Debug)]
+pub struct MemberWatch(ListWatch<Member>);
+
+impl MemberWatch {
+    /// Returns the members that are up, sorted by name: immediately on the first call, and after
+    /// the next change on later calls. A suspicion also counts as a change.
+    ///
+    /// Changes between two calls are coalesced. Returns `None` if the node has stopped. Cancel
+    /// safe.
+    pub async fn next(&mut self) -> Option<Vec<Member>> {
+        Some(self.0.next().await?.now)
+    }
+
+    /// Returns the changes since the last call to this method or to [`next`](Self::next), with the
+    /// removals first.
+    ///
+    /// The first call reports each member as added. Returns `None` if the node has stopped. Cancel
+    /// safe.
+    pub async fn next_changes(&mut self) -> Option<Vec<MemberChange>> {
+        let Update { before, now } = self.0.next().await?;
+        let mut changes = Vec::new();
+        for old in &before {
+            if same_process(&now, old).is_none() {
+                changes.push(MemberChange::Removed(old.clone()));
+            }
+        }
+        for new in now {
+            match same_process(&before, &new) {
+                None => changes.push(MemberChange::Added(new)),
+                Some(old) if *old != new => changes.push(MemberChange::Changed(new)),
+                Some(_) => {}
+            }
+        }
+        Some(changes)
+    }
+}
+
+impl Stream for MemberWatch {
+    type Item = Vec<Member>;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut task::Context<'_>) -> Poll<Option<Self::Item>> {
+        self.0.poll_list(cx)
+    }
+}
+
+/// Finds the process of `member` in a list that is sorted by name.
+fn same_process<'a>(members: &'a [Member], member: &Member) -> Option<&'a Member> {
+    let place = members.binary_search_by(|other| other.name.cmp(&member.name)).ok()?;
+    Some(&members[place]).filter(|found| found.session == member.session)
+}
