@@ -24,9 +24,13 @@ install_tool() {
 
 # Embeds the list of dependencies for `cargo audit bin`. Only Linux has static binaries.
 build_binary() {
-    local host flags=
+    local host libc flags=
     host=$(rustc --print host-tuple)
     [ "$(uname -s)" != Linux ] || flags="-C target-feature=+crt-static"
+    # Packed relocations save 340 kB. A static binary can apply them only from glibc 2.36 on.
+    if libc=$(getconf GNU_LIBC_VERSION 2>/dev/null) && printf 'glibc 2.36\n%s\n' "$libc" | sort -CV; then
+        flags+=" -C link-arg=-Wl,-z,pack-relative-relocs"
+    fi
     install_tool cargo-auditable@0.7.7
     # With a target, the flags do not reach build scripts and procedural macros, which cannot be static.
     RUSTFLAGS=$flags "$target/tools/bin/cargo-auditable" auditable build --profile dist --locked --target "$host" \

@@ -41,13 +41,8 @@ impl Node {
         self.observed(proof.to);
         let welcome = Body::Welcome(Welcome { nonce: proof.nonce });
         self.send(peer.from, peer.session, &welcome, Carrier::Datagram);
-        // The newcomer asks for what it lacks, and tells what this node lacks. But this node may be
-        // joining, too: members dial a node that has restarted.
-        if let Some(id) = self.admit_proven(&peer)
-            && self.local.awaits_member_list()
-        {
-            self.run(|components, cx| components.anti_entropy.compare(id, cx));
-        }
+        // The newcomer asks for what it lacks, and tells what this node lacks.
+        self.admit_proven(&peer);
     }
 
     pub(super) fn handle_welcome(&mut self, peer: &Peer, welcome: &Welcome) {
