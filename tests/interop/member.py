@@ -492,6 +492,7 @@ def fragment_count(length):
 
 def apply_delta(old, delta):
     reader, new = Reader(delta), b""
+    checksum = reader.take(8)
     for _ in range(reader.number(64)):
         instruction = reader.number(32)
         if instruction == COPY:
@@ -502,6 +503,8 @@ def apply_delta(old, delta):
             new += reader.take(reader.number(32))
         if instruction > ADD or len(new) > MAX_CONTENT[RECORD]:
             raise ValueError("bad delta")
+    if hashlib.sha256(new).digest()[:8] != checksum:
+        raise ValueError("the delta does not fit")
     return new
 
 
@@ -652,8 +655,9 @@ class Transfers:
         if content_id.kind == DELTA:
             # After a gap, this member requests the whole record.
             if content_id.number == owner.published.version + 1:
+                record = apply_delta(owner.published.record, content)
                 print("delta", owner.name, content_id.number, flush=True)
-                self.on_content(owner, owner.id(RECORD, content_id.number), apply_delta(owner.published.record, content))
+                self.on_content(owner, owner.id(RECORD, content_id.number), record)
         elif content_id.kind == RECORD:
             reader = Reader(content)
             print("record", owner.name, reader.tags(), reader.many(reader.service), flush=True)

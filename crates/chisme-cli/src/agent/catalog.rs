@@ -155,7 +155,8 @@ impl Catalog {
         history.follow_state(state, since);
         let now = self.cluster.now();
         let is_recent = elapsed(snapshot.local().since, now) < self.retention.stale_timeout;
-        let misses_peers = self.retention.had_peers && is_recent && state == NodeState::First;
+        let has_met_nobody = snapshot.live() == 1 && snapshot.departed().is_empty();
+        let misses_peers = self.retention.had_peers && is_recent && has_met_nobody;
         let snapshot = history.listing(snapshot, self.retention, now);
         Ok(Listing { snapshot, is_complete: !misses_peers })
     }
@@ -215,14 +216,15 @@ impl History {
         retention: Retention,
         now: SystemTime,
     ) -> Option<Arc<Record>> {
-        if member.state != MemberState::Down || member.record.services.is_empty() {
+        let may_have_services = !member.record.services.is_empty() || !member.is_record_known;
+        if member.state != MemberState::Down || !may_have_services {
             return None;
         }
         if self.isolation.is_some_and(|isolation| isolation.explains(member.since, retention, now))
         {
             return Some(Arc::clone(&member.record));
         }
-        if elapsed(member.since, now) >= retention.down_retention {
+        if !member.is_record_known || elapsed(member.since, now) >= retention.down_retention {
             return None;
         }
         let mut record = Record::default().with_tags(member.record.tags.clone());
@@ -284,6 +286,18 @@ mod tests {
         let listing = Listing { snapshot, is_complete: true };
         assert_eq!(listing.clone().with_service("db").err(), Some(Unavailable::LacksRecords));
         assert!(listing.clone().with_service("web").is_ok() && listing.complete().is_ok());
+    }
+
+    #[test]
+    fn last_view_of_a_cut_off_node_keeps_its_unknown_records() {
+        let mut member = Member::started("b@h", 0);
+        member.is_record_known = false;
+        member.state = MemberState::Down;
+        let snapshot = Arc::new(Snapshot::new(Member::started("a@h", 0), [member]));
+        let (mut history, start) = (History::default(), SystemTime::UNIX_EPOCH);
+        assert!(!lacks_records(&history.listing(Arc::clone(&snapshot), RETENTION, start)));
+        history.follow_state(NodeState::CutOff, start);
+        assert!(lacks_records(&history.listing(snapshot, RETENTION, start)));
     }
 
     fn status(

@@ -8,6 +8,7 @@ use crate::content_log::ContentLog;
 use crate::limit::{Rate, TokenBucket};
 use crate::wire::{
     ContentId, ContentKind, Fragment, Item, Malformed, Origin, Published, Request, apply_delta,
+    delta_leads_to,
 };
 use crate::{Instant, Usage};
 
@@ -20,6 +21,10 @@ const MAX_DELTAS_PER_ANSWER: u64 = 16;
 /// The bytes of records that deltas may rebuild. A delta of 40 bytes makes this node decode a whole
 /// record, so a faulty member could otherwise keep it from answering probes.
 const REBUILD_RATE: Rate = Rate { per_second: 8 << 20, burst: 16 << 20 };
+
+/// Applying a delta is at least so many times cheaper than checking and decoding its result. So a
+/// node that has fallen behind catches up, by decoding one version for many deltas.
+const COPY_SPEEDUP: usize = 16;
 
 #[derive(Debug)]
 pub(crate) struct RecordHistory {
@@ -51,7 +56,7 @@ impl RecordHistory {
     }
 
     /// Applies the deltas that follow `known` without a gap, as far as the rate limit allows.
-    /// Returns `None` if there is none.
+    /// Returns `None` if there is none. The next delta or anti-entropy brings up the rest again.
     pub(crate) fn rebuild(
         &mut self,
         origin: Origin,
@@ -59,15 +64,23 @@ impl RecordHistory {
         now: Instant,
     ) -> Result<Option<Rebuilt>, Malformed> {
         let mut rebuilt: Option<Rebuilt> = None;
+        let mut last_delta: &[u8] = &[];
         for version in known.version + 1.. {
             let Some(delta) = self.log.get(&ContentId::delta(origin, version)) else { break };
-            let old = rebuilt.as_ref().map_or(&*known.encoded, |last| &last.bytes);
-            if !self.rebuilt.allow_many((old.len() + delta.len()) as u64, now) {
+            let (old, cost) = match &rebuilt {
+                None => (&*known.encoded, known.encoded.len()),
+                Some(last) => (&*last.bytes, last.bytes.len() / COPY_SPEEDUP),
+            };
+            if !self.rebuilt.allow_many((cost + delta.len()) as u64, now) {
                 break;
             }
             rebuilt = Some(Rebuilt { version, bytes: apply_delta(old, delta)? });
+            last_delta = delta;
         }
-        Ok(rebuilt)
+        match rebuilt {
+            Some(last) if !delta_leads_to(last_delta, &last.bytes) => Err(Malformed),
+            rebuilt => Ok(rebuilt),
+        }
     }
 
     /// Returns the fragments that answer a request for a record or a delta. `current` is the latest

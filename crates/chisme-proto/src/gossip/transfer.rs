@@ -1,6 +1,7 @@
 //! Transfers records and messages between two members: requests them, reassembles their fragments, and answers requests.
 //!
-//! This component does not interpret the content. `Node` decides what to request, and supplies the content for answers.
+//! A delta counts as a record here. This component does not interpret the content. `Node` decides
+//! what to request, and supplies the content for answers.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;

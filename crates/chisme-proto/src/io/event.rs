@@ -221,7 +221,7 @@ pub struct Connectivity {
     pub last_heard: Option<Instant>,
     /// The state of the node.
     pub state: NodeState,
-    /// When the node was cut off or reconnected. Before that, when it met its first member.
+    /// When the state last changed, not counting the end of syncing and the stop.
     pub state_since: Instant,
     /// Whether this node was refused or lost its name, and has not been admitted since.
     pub is_refused: bool,

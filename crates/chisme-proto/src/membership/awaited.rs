@@ -18,6 +18,8 @@ pub(super) struct Awaited {
     waits: BTreeMap<Index, Wait>,
     /// When the last awaited record arrived.
     pub(super) last_arrival: Instant,
+    /// The memory of the records in all `view_before`, in bytes.
+    memory: usize,
 }
 
 #[derive(Debug)]
@@ -27,14 +29,32 @@ struct Wait {
     view_before: Option<Box<MemberView>>,
 }
 
+impl Wait {
+    fn memory(&self) -> usize {
+        match &self.view_before {
+            Some(view) if !view.record.is_empty() => view.record.memory_size(),
+            _ => 0,
+        }
+    }
+}
+
 impl Awaited {
     pub(super) fn insert(&mut self, index: Index, view_before: Option<MemberView>, now: Instant) {
-        self.waits.insert(index, Wait { since: now, view_before: view_before.map(Box::new) });
+        let wait = Wait { since: now, view_before: view_before.map(Box::new) };
+        self.remove(index);
+        self.memory += wait.memory();
+        self.waits.insert(index, wait);
     }
 
     /// Returns whether the member was awaited.
     pub(super) fn remove(&mut self, index: Index) -> bool {
-        self.waits.remove(&index).is_some()
+        let Some(wait) = self.waits.remove(&index) else { return false };
+        self.memory -= wait.memory();
+        true
+    }
+
+    pub(super) const fn memory(&self) -> usize {
+        self.memory
     }
 
     pub(super) fn view_before(&self, index: Index) -> Option<MemberView> {

@@ -80,7 +80,7 @@ impl Members {
 
     /// Returns the memory that the records of all members take, in bytes.
     pub(crate) const fn record_memory(&self) -> usize {
-        self.up_record_memory + self.departed_record_memory
+        self.up_record_memory + self.departed_record_memory + self.awaited.memory()
     }
 
     /// Returns the part of that memory that belongs to members that are up.

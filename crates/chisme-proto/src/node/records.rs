@@ -69,7 +69,8 @@ impl Node {
         self.fetch_record(entry.origin(), 1, reporter, Spread::No);
     }
 
-    /// Reports a record as refused if it is a member's first, and there is no room for it.
+    /// A member has published a record. If that is its first and there is no room, marks it as
+    /// unknown, because users would otherwise take it for empty.
     pub(super) fn refuse_if_full(&mut self, origin: Origin) {
         if self.members.record_memory_of_up() >= self.config.max_record_memory
             && let Some(owner) = self.members.in_session(origin.hash, origin.session)
@@ -148,6 +149,12 @@ impl Node {
         let Some(entry) = self.members.find(id.origin.hash) else { return Ok(()) };
         let owner = entry.id();
         let had_services = entry.has_services();
+        // Under a low limit, such a record would be stored and dropped again with each fetch.
+        let memory = self.members.record_memory_of_up() + published.memory_size;
+        if entry.record.is_none() && memory > self.config.room_for_records() {
+            self.refuse_record(owner);
+            return Ok(());
+        }
         if !entry.is_up() {
             self.timers.set_earlier(Timer::Retention, self.now);
         }
@@ -207,16 +214,17 @@ impl Node {
             let Some(oldest) = oldest.map(Entry::id) else { break };
             self.drop_record(oldest);
         }
-        while self.members.record_memory() > self.config.room_for_records() {
-            let with_records = self.members.iter().filter(|entry| entry.record.is_some());
-            let Some(newest) = with_records.max_by_key(|entry| entry.since) else { break };
-            self.refuse_record(newest.id());
-        }
-        if self.members.record_memory_of_up() >= self.config.max_record_memory {
+        // An awaited member may still hold the record of its previous process.
+        if self.members.record_memory() >= self.config.max_record_memory {
             let awaited: Vec<_> = self.members.awaited_records().collect();
             for (member, _) in awaited {
                 self.refuse_record(member);
             }
+        }
+        while self.members.record_memory() > self.config.room_for_records() {
+            let with_records = self.members.iter().filter(|entry| entry.record.is_some());
+            let Some(newest) = with_records.max_by_key(|entry| entry.since) else { break };
+            self.refuse_record(newest.id());
         }
     }
 

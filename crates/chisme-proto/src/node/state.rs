@@ -57,11 +57,16 @@ impl Node {
     }
 
     fn update_sync(&mut self) {
+        // The members that go down now may be running, and their records were not fetched.
+        if self.local.state == NodeState::CutOff && self.local.sync != SyncState::Done {
+            self.local.sync = SyncState::AwaitsMembers;
+        }
         match self.local.sync {
             // The node is the first, or its contacts have gone before they listed the members.
             SyncState::AwaitsMembers if self.members.up() == 0 => {
                 self.timers.clear(Timer::MemberList);
-                if self.awaited().is_none() {
+                // A node that had peers is ready while it is alone, but syncs when it meets them.
+                if self.awaited().is_none() && !self.config.had_peers {
                     self.local.sync = SyncState::Done;
                 }
             }

@@ -28,7 +28,7 @@ impl Node {
                 if self.is_forged(&id) {
                     return self.abandon_session();
                 }
-                if id.kind != ContentKind::Message {
+                if id.kind != ContentKind::Message && !matches!(item, Item::Request(_)) {
                     self.refuse_if_full(id.origin);
                 }
             }

@@ -3,14 +3,21 @@
 //! A delta is a list of instructions that copy a range of the old version or add new bytes, as in
 //! VCDIFF (RFC 3284, section 3). It works on bytes, so that each member rebuilds the owner's exact
 //! encoding, and fragments from different members fit together.
+//!
+//! A checksum of the new version comes first. Without it, a version that a faulty member has
+//! altered would be copied into all later versions (`altered_version_ends_with_the_next_change`).
 
 use bincode::{BorrowDecode, Encode};
+use ring::digest::{SHA256, digest};
 
 use super::{Malformed, decode_record, encode};
 use crate::types::MAX_PUBLISHED_BYTES;
 
 /// The shortest run of equal bytes that is found. A copy instruction takes up to 9 bytes.
 const BLOCK_BYTES: usize = 16;
+
+/// The length of the start of a version's SHA-256 that serves as its checksum.
+const CHECKSUM_BYTES: usize = 8;
 
 #[derive(Debug, Encode, BorrowDecode)]
 #[bincode(crate = "crate::wire::codec")]
@@ -46,14 +53,21 @@ pub(crate) fn delta_between(old: &[u8], new: &[u8]) -> Vec<u8> {
     if done < new.len() {
         instructions.push(Instruction::Add(new[done..].into()));
     }
-    let mut delta = Vec::new();
+    let mut delta = digest(&SHA256, new).as_ref()[..CHECKSUM_BYTES].to_vec();
     encode(&instructions, &mut delta);
     delta
 }
 
-/// Returns the bytes that `delta` makes of `old`.
+/// Returns whether `new` is the version that `delta` was made for.
+pub(crate) fn delta_leads_to(delta: &[u8], new: &[u8]) -> bool {
+    delta.starts_with(&digest(&SHA256, new).as_ref()[..CHECKSUM_BYTES])
+}
+
+/// Returns the bytes that `delta` makes of `old`. Check them with [`delta_leads_to`]: after several
+/// deltas, one check of the last result is enough.
 pub(crate) fn apply_delta(old: &[u8], delta: &[u8]) -> Result<Vec<u8>, Malformed> {
-    let (instructions, rest) = decode_record::<Vec<Instruction>>(delta)?;
+    let encoded = delta.get(CHECKSUM_BYTES..).ok_or(Malformed)?;
+    let (instructions, rest) = decode_record::<Vec<Instruction>>(encoded)?;
     if !rest.is_empty() {
         return Err(Malformed);
     }
@@ -126,18 +140,24 @@ mod tests {
                 let at = at % (new.len() + 1);
                 new.splice(at..new.len().min(at + removed), added);
             }
-            assert_eq!(apply_delta(&old, &delta_between(&old, &new)), Ok(new));
+            let delta = delta_between(&old, &new);
+            assert_eq!(delta_leads_to(&delta, &old), old == new);
+            assert!(delta_leads_to(&delta, &new));
+            assert_eq!(apply_delta(&old, &delta), Ok(new));
         }
 
         #[test]
-        fn random_delta_causes_no_panic(old in vec(any::<u8>(), 0..8), delta in vec(0..6_u8, 0..12)) {
+        fn random_delta_causes_no_panic(
+            old in vec(any::<u8>(), 0..8),
+            delta in vec(0..6_u8, 0..20),
+        ) {
             _ = apply_delta(&old, &delta);
         }
     }
 
     fn copies(start: u32, len: u32, count: usize) -> Vec<u8> {
         let instructions: Vec<_> = (0..count).map(|_| Instruction::Copy { start, len }).collect();
-        let mut delta = Vec::new();
+        let mut delta = vec![0; CHECKSUM_BYTES];
         encode(&instructions, &mut delta);
         delta
     }

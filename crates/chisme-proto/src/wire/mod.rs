@@ -36,7 +36,7 @@ pub(crate) use bodies::transfer::{
 };
 pub(crate) use bodies::update::{MIN_UPDATE_LEN, Update, parse_updates, write_updates};
 pub(crate) use codec::{Malformed, decode_all, decode_prefix, decode_record, encode, encoded_len};
-pub(crate) use delta::{apply_delta, delta_between};
+pub(crate) use delta::{apply_delta, delta_between, delta_leads_to};
 pub(crate) use encoded_message::{message_from_bytes, message_to_bytes};
 #[cfg(test)]
 pub(crate) use encoded_record::record_from_bytes;

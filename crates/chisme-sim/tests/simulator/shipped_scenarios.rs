@@ -37,8 +37,8 @@ const MANY: usize = 40;
 const HASHES: [(&str, u64, u64); 6] = [
     ("auth-hostile", 1, 0x1b78_d04e_811f_674f),
     ("clock-step-back", 2, 0x202d_3c74_4ae2_bbe4),
-    ("dns-faults", 1, 0x1763_22b0_2dc4_aaed),
-    ("replay-after-restart", 1, 0x7496_129e_85c8_ffa6),
+    ("dns-faults", 1, 0x8e58_7031_18d5_b568),
+    ("replay-after-restart", 1, 0xfac2_9a3a_6aa0_0cf2),
     ("split-half-heal", 2, 0x9341_878c_41d5_6e23),
     ("swizzle-clog", 1, 0x62a5_f108_c793_34d3),
 ];

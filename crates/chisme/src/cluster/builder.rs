@@ -250,7 +250,7 @@ impl Builder {
     }
 
     /// Limits the memory for the tags and services of other members, in bytes. Default: 64 MiB,
-    /// which holds about 250 hosts with 200 services each.
+    /// which holds about 300 hosts with 200 services each.
     ///
     /// At the limit, the node first drops the records of departed members. Then it logs a warning,
     /// and reports new members [without their records](crate::Member::is_record_known). Changes of

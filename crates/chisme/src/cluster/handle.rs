@@ -225,7 +225,7 @@ impl Cluster {
         self.0.channels.snapshots.get().reach.state
     }
 
-    /// Returns the state of this node, and when it was last cut off or reconnected.
+    /// Returns the state of this node, and when it last changed.
     #[doc(hidden)]
     pub fn state_since(&self) -> (NodeState, SystemTime) {
         let reach = self.0.channels.snapshots.get().reach;

@@ -39,7 +39,7 @@ pub enum WaitError {
 /// the timeout at most.
 impl Cluster {
     /// Waits until `n` members are up, including this node, and returns that snapshot. The members
-    /// have their tags and services.
+    /// have their tags and services, unless these are [unknown](crate::Member::is_record_known).
     ///
     /// Needs a tokio runtime with time enabled. Cancel safe.
     ///

@@ -66,8 +66,11 @@ impl Driver {
         // Publish the snapshot before the events: readers of an Up must find the member in it,
         // readers of a Down must not.
         self.publisher.snapshots.modify(|published| {
-            // Further events may wait in the node, so only `publish_state` makes the node ready.
-            if published.reach.state != NodeState::Joining || reach.not_ready.is_some() {
+            // Further Up events may wait in the node, and a ready node must list their members. So
+            // only `publish_state`, which runs after the last output, makes the node ready.
+            let becomes_ready =
+                published.reach.state == NodeState::Joining && reach.not_ready.is_none();
+            if !becomes_ready {
                 published.reach = reach;
             }
             if !changed.is_empty() {

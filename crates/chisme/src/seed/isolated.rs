@@ -20,7 +20,6 @@ pub(crate) struct Isolated {
 }
 
 /// What the source has last said about itself.
-#[derive(Default)]
 struct Names {
     name: String,
     full_names: Vec<String>,
@@ -29,7 +28,9 @@ struct Names {
 impl Isolated {
     pub(crate) fn spawn(source: Box<dyn SeedSource>) -> io::Result<Self> {
         let (requests, receiver) = mpsc::channel(1);
-        let names = Arc::default();
+        // The source tells its name on its own thread, a moment later.
+        let names = Names { name: "custom seed source".to_owned(), full_names: Vec::new() };
+        let names = Arc::new(Mutex::new(names));
         let task = serve(source.into(), receiver, Arc::clone(&names));
         spawn_runtime("chisme-seeds", Box::pin(task), Box::new(()))?;
         Ok(Self { requests, names })

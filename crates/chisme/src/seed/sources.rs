@@ -26,8 +26,9 @@ pub type SeedFuture<'a> =
 /// The node polls the source every 1 to 15 s while it has no peers, and otherwise about once a
 /// minute. A lookup times out after 5 s.
 ///
-/// Each source runs on a thread with a tokio runtime of its own. A source that blocks delays only
-/// its own lookups. On a [simulated host](crate::testing), it runs on the test's runtime.
+/// Each source runs on a thread with a tokio runtime of its own. A source that blocks counts as a
+/// lookup that times out, and the node keeps running. On a [simulated host](crate::testing), it
+/// runs on the test's runtime.
 pub trait SeedSource: Send + Sync + 'static {
     /// Returns the source's name, for the status and the log.
     fn name(&self) -> String;

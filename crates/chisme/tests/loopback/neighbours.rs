@@ -12,7 +12,7 @@ use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::time::timeout;
 
 use super::ports::unused_addr;
-use super::{SOON, join, node, node_at, started, until};
+use super::{SOON, cookie, join, node, node_at, started, until};
 
 /// A seed source that blocks its thread until the test drops the sender of `release`.
 struct Blocking {
@@ -80,10 +80,7 @@ fn block_on<T>(future: impl Future<Output = T>) -> T {
 
 #[test]
 fn methods_that_do_not_mention_a_runtime_work_without_one() {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.expect("a runtime");
-    let a = runtime.block_on(started("a@h"));
-    drop(runtime);
+    let a = block_on(started("a@h"));
 
     let (mut events, mut members, mut instances) = (a.events(), a.watch_members(), a.watch("web"));
     block_on(a.merge_tags([("zone", "eu-1")])).expect("a valid tag");
@@ -93,4 +90,6 @@ fn methods_that_do_not_mention_a_runtime_work_without_one() {
     assert_eq!(block_on(instances.next()).map(|list| list.len()), Some(1));
     block_on(registration.drain()).expect("it is registered");
     block_on(a.status()).expect("it runs");
+    assert!(block_on(a.ping("nobody@h")).is_err());
+    block_on(a.keys().id_of(cookie()));
 }

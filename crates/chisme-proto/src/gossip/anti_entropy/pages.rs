@@ -127,6 +127,12 @@ impl AntiEntropy {
             self.check_order(page, from, cx);
         }
         let downs = contested(page, cx);
+        // The member table may have refused some rows at its limit, and contested members are not
+        // up until they answer.
+        self.is_gap_free &= cx.members.has_room_for_unverified() && downs.is_empty();
+        if self.is_gap_free && page.complete && page.up_to == NameHash::MAX {
+            cx.act(Action::MemberListComplete);
+        }
         if !downs.is_empty() && self.pages.allow(addr, cx.now) {
             send_rows(from, &downs, cx);
         }
@@ -154,11 +160,6 @@ impl AntiEntropy {
                 self.is_gap_free = false;
                 cx.act(Action::Mtu(MtuSignal::PageLost));
             }
-        }
-        // At the limit, the member table may have refused some rows.
-        self.is_gap_free &= cx.members.has_room_for_unverified();
-        if self.is_gap_free && page.up_to == NameHash::MAX {
-            cx.act(Action::MemberListComplete);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Hosts with many services: a change costs what has changed, a newcomer is soon ready, and the
 //! memory of all records is limited.
 
-use chisme_proto::{MAX_RECORD_BYTES, Record, RecordEdit, Service, ServiceStatus};
+use chisme_proto::{Instant, MAX_RECORD_BYTES, Record, RecordEdit, Service, ServiceStatus};
 use chisme_sim::{Simulation, few_seeds, millis, secs, seeds};
 
 use super::fixtures::{known_after, merge};
@@ -204,4 +204,29 @@ fn refused_records_cause_little_traffic() {
     cluster.run_for(secs(100));
     let per_second = (bytes_sent(&cluster) - before) / 6 / 100;
     assert!(per_second < 500, "each node sends {per_second} bytes per second");
+}
+
+#[test]
+fn record_above_the_whole_limit_stays_unknown() {
+    let mut cluster = Simulation::new(1);
+    cluster.setup("n0").config.max_record_memory = 10_000;
+    cluster.setup("n1").config.record = host_record(1, 50);
+    cluster.start("n0");
+    cluster.start("n1");
+    cluster.run_for(secs(120));
+    assert_eq!(cluster.changes("n0", Instant::default()), ["up n1"]);
+    assert_eq!(unknown_to_n0(&cluster), ["n1@sim"]);
+}
+
+#[test]
+fn records_take_a_small_multiple_of_their_size_in_memory() {
+    let tags = (0..140).map(|number| (format!("task-{number}"), "x".repeat(90)));
+    for (record, factor) in
+        [(Record::default().with_tags(tags.collect()), 3), (host_record(0, 200), 5)]
+    {
+        // A node keeps the encoded bytes, too.
+        let memory = record.memory_size() + record.encoded_len();
+        println!("{} bytes take {memory} bytes", record.encoded_len());
+        assert!(memory <= factor * record.encoded_len());
+    }
 }

@@ -128,14 +128,49 @@ fn node_becomes_ready_without_a_record_that_cannot_be_had() {
 }
 
 #[test]
+fn node_that_is_cut_off_while_syncing_is_not_ready() {
+    let mut cluster = cluster_with_records(3, 1);
+    cluster.setup("late").config.require_seeds = true;
+    let fault = start_member_with_blocked_record(&mut cluster);
+    cluster.run_for(secs(1));
+    cluster.start("late");
+    cluster.run_for(secs(1));
+    cluster.isolate("late");
+    assert!(!cluster.run_until(secs(60), |cluster| is_ready(cluster, "late")));
+
+    cluster.end_fault(fault);
+    cluster.heal();
+    cluster.expect_within(secs(30), "it is ready", |cluster| is_ready(cluster, "late"));
+    assert_eq!(cluster.up_view("late").len(), 4);
+    assert!(!cluster.known_of("late", "far").is_empty());
+}
+
+#[test]
+fn lone_node_that_had_peers_syncs_when_it_meets_them() {
+    let mut cluster = cluster_with_records(3, 1);
+    start_member_with_blocked_record(&mut cluster);
+    cluster.run_for(secs(1));
+    cluster.isolate("n2");
+    cluster.setup("n2").seeds = Some(Vec::new());
+    cluster.restart("n2");
+    cluster.expect_within(secs(120), "it is first", |cluster| is_ready(cluster, "n2"));
+    cluster.heal();
+    cluster.expect_within(secs(60), "it meets a peer", |cluster| !cluster.up_view("n2").is_empty());
+    assert!(!is_ready(&cluster, "n2"));
+    cluster.expect_within(secs(20), "it is ready", |cluster| is_ready(cluster, "n2"));
+    assert_eq!(cluster.up_view("n2").len(), 3);
+}
+
+#[test]
 fn detector_does_not_wait_for_a_record() {
     let mut cluster = cluster_with_records(3, 1);
     let since = cluster.now();
     start_member_with_blocked_record(&mut cluster);
     cluster.run_for(secs(1));
     cluster.crash("far");
+    let live = cluster.status("n0").live;
+    cluster.expect_within(secs(7), "it is down", |cluster| cluster.status("n0").live < live);
     cluster.run_for(secs(30));
-    // It was down before the wait for its record ended.
     assert_eq!(cluster.count("up far", since), 0);
     cluster.assert_complete();
 }

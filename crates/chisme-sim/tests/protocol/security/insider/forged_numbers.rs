@@ -155,10 +155,12 @@ fn forged_record_version_does_not_last() {
 /// A delta that does not fit the record is dropped, and one that fits is a forged version.
 #[test]
 fn forged_delta_does_not_last() {
-    const ADDS_RECORD: &[u8] = b"\x01\x01\x0d\x01\x04port\x05false\x00";
-    const COPIES_TOO_MUCH: &[u8] = b"\x01\x00\x00\xfa";
+    const FORGED: &[u8] = b"\x01\x04port\x05false\x00";
+    let checksum = &Sha256::digest(FORGED)[..8];
+    let adds_record = [checksum, b"\x01\x01\x0d", FORGED].concat();
+    let copies_too_much = [checksum, b"\x01\x00\x00\xfa"].concat();
     for seed in few_seeds(1, 5) {
-        for (delta, version) in [(ADDS_RECORD, 2), (ADDS_RECORD, 3), (COPIES_TOO_MUCH, 2)] {
+        for (delta, version) in [(&adds_record, 2), (&adds_record, 3), (&copies_too_much, 2)] {
             let (mut cluster, mut forger, _) = cluster_with_forger(seed);
             let tags = |port: &str| {
                 let long = ("long".to_owned(), "x".repeat(100));
@@ -178,4 +180,23 @@ fn forged_delta_does_not_last() {
             }
         }
     }
+}
+
+/// The owner has used the version, so it does not notice the forgery. Its next delta copies the
+/// altered bytes.
+#[test]
+fn altered_version_ends_with_the_next_change() {
+    let (mut cluster, mut forger, _) = cluster_with_forger(1);
+    let set =
+        |key: &str, value: &str| RecordEdit::MergeTags([(key.to_owned(), value.to_owned())].into());
+    cluster.edit_record("n1", set("long", &"x".repeat(100)));
+    let altered = [b"\x01\x04long\x64", &[b'y'; 100][..], b"\x00"].concat();
+    let item = fragment(REQUESTED, cluster.session("n1").to_u64(), RECORD, 1, &altered);
+    // It arrives before the real version, and its owner hears of it only afterwards.
+    forge(&mut cluster, &mut forger, &item);
+    cluster.run_for(secs(30));
+    assert_eq!(&cluster.known_of("n2", "n1").tags["long"], "y".repeat(100), "the attack works");
+    cluster.edit_record("n1", set("short", "1"));
+    cluster.run_for(secs(2));
+    assert_eq!(cluster.known_of("n2", "n1"), cluster.known_of("n1", "n1"));
 }
