@@ -97,13 +97,13 @@ fn settings_without_effect_are_rejected() {
     let config = |with: &str| format!("{SPLIT}\n[config]\n{with}\n");
     refused(&config("max_members = 0"), ["config", "at least 1"]);
     refused(&config("record_bytes = 1_000_000_000_000"), ["line 15, config.record_bytes", "65000"]);
-    refused(&config("record_bytes = 16001"), ["config.record_bytes", "65000"]);
-    assert!(Scenario::parse("test", &config("record_bytes = 16000")).is_ok());
+    refused(&config("record_bytes = 65001"), ["config.record_bytes", "65000"]);
+    assert!(Scenario::parse("test", &config("record_bytes = 65000")).is_ok());
     let other = |with: &str| format!("{SPLIT}\n[[override]]\n{with}\n");
     refused(&other("nodes = 'node[1]'\nconfig = {}"), ["line 16, override.0.config", "is empty"]);
     let ninth = "nodes = 'node[8]'\nconfig.preset = 'wan'";
     refused(&other(ninth), ["line 15, override.0.nodes", "nodes 0 to 7"]);
-    let endless = "nodes = 'node[1]'\nconfig = { record_bytes = 16001 }";
+    let endless = "nodes = 'node[1]'\nconfig = { record_bytes = 65001 }";
     refused(&other(endless), ["line 16, override.0.config.record_bytes", "65000"]);
     let target = |with: &str| format!("{SPLIT}\n[[target]]\n{with}\n");
     refused(&target("expect = {}"), ["line 14, target.0", "expects nothing"]);
