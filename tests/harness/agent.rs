@@ -1,7 +1,7 @@
 //! One `chisme agent` process: its event lines, its log and its exit status. It is killed at the
 //! end of the test.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
@@ -122,8 +122,11 @@ impl Agent {
     /// Returns the names of the other members that are up, according to its event lines.
     pub(crate) fn view(&self) -> BTreeSet<String> {
         let mut view = BTreeSet::new();
+        let mut last_events = BTreeMap::new();
         for Change { event, peer, .. } in self.changes() {
+            let last_event = last_events.insert(peer.clone(), event.clone());
             match event.as_str() {
+                "left" if last_event.as_deref() == Some("down") => {}
                 "up" => {
                     assert!(view.insert(peer.clone()), "{}: a second up of {peer}", self.name);
                 }

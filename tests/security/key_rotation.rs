@@ -365,6 +365,7 @@ fn forgotten_member_does_not_delay_a_new_cookie() {
     let stopped = first.run(&["keys", "rotate", "--timeout", "1s"]);
     assert!(stopped.stderr.contains("chisme forget"), "{stopped}");
     first.run(&["forget", "n3@chisme.test"]).expect_success();
+    first.expect("left", "n3@chisme.test");
     until("the other one has heard of it", || {
         let members = rotating.agents[1].run(&["members"]).expect_success();
         members.lines().any(|line| line.starts_with("n3") && line.contains("left"))

@@ -127,12 +127,14 @@ impl MemberDiff {
 
     /// Removes a member that is down or has left. Does nothing if a later process of that name is already up.
     fn end(&mut self, member: &Member) -> Vec<Change> {
+        let has_left = member.state == MemberState::Left;
         match self.up.get(&member.name) {
             Some(known) if known.session <= member.session => {}
+            // A member that was down has turned out to have left, or a user has removed it.
+            None if has_left && !member.is_local => {}
             _ => return Vec::new(),
         }
         self.up.remove(&member.name);
-        let has_left = member.state == MemberState::Left;
         vec![self.change(if has_left { EventKind::Left } else { EventKind::Down }, member)]
     }
 
@@ -187,6 +189,15 @@ mod tests {
         assert_eq!(said(&view.apply(&down)), [""; 0], "told already");
         let left = Event::Left(member("b@x", 1, MemberState::Left));
         assert_eq!(said(&view.apply(&left)), ["left b 1"]);
+    }
+
+    #[test]
+    fn left_may_follow_down() {
+        let mut view = MemberDiff::default();
+        view.apply(&Event::Up(member("a@x", 1, MemberState::Alive)));
+        view.apply(&Event::Down(member("a@x", 1, MemberState::Down)));
+        let left = Event::Left(member("a@x", 1, MemberState::Left));
+        assert_eq!(said(&view.apply(&left)), ["left a 1"]);
     }
 
     #[test]
