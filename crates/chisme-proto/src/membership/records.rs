@@ -10,7 +10,7 @@ use super::events::replaced;
 use super::{Entry, Members};
 use crate::types::{Id, Index};
 use crate::wire::Published;
-use crate::{Event, Instant, MemberView};
+use crate::{Event, Instant, MemberState, MemberView};
 
 impl Members {
     /// Hides a member that has come up until its record arrives. Returns the Down of the process
@@ -60,6 +60,11 @@ impl Members {
             entry.record = published;
         });
         self.publish(id.index, old_view)
+    }
+
+    /// Returns whether a member is awaited, and users still see it as down.
+    pub(crate) fn is_awaited_after_down(&self, id: &Id) -> bool {
+        self.awaited.view_before(id.index).is_some_and(|view| view.state == MemberState::Down)
     }
 
     /// Restarts the timeouts of awaited records, because this process was stopped.

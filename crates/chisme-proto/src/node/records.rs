@@ -2,6 +2,7 @@
 //!
 //! The member table has the records, `transfer` moves them, and `record_history` has their deltas.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::Node;
@@ -158,8 +159,7 @@ impl Node {
         if !entry.is_up() {
             self.timers.set_earlier(Timer::Retention, self.now);
         }
-        let events = self.members.set_record(&owner, Some(published), self.now);
-        self.publish_record_events(owner, events);
+        self.set_record(owner, Some(published));
         self.components.anti_entropy.note_change(self.now);
         if !had_services {
             self.check_new_addresses(owner);
@@ -168,8 +168,14 @@ impl Node {
         Ok(())
     }
 
-    fn publish_record_events(&mut self, owner: Id, events: Vec<Event>) {
+    /// Replaces the record of a member, or marks it as unknown. An awaited member appears.
+    fn set_record(&mut self, owner: Id, published: Option<Arc<Published>>) {
+        let was_shown_down = self.members.is_awaited_after_down(&owner);
+        let events = self.members.set_record(&owner, published, self.now);
         self.publish(events);
+        if was_shown_down {
+            self.run(|components, cx| components.pubsub.on_late_return(&owner, cx));
+        }
         self.run(|components, cx| components.pubsub.deliver_held(owner, cx));
     }
 
@@ -241,8 +247,7 @@ impl Node {
 
     /// Marks the record of a member as unknown.
     fn drop_record(&mut self, member: Id) {
-        let events = self.members.set_record(&member, None, self.now);
-        self.publish_record_events(member, events);
+        self.set_record(member, None);
         if !self.members.exactly(&member).is_some_and(Entry::is_up) {
             self.output(Output::RecordsDropped);
         }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::context::{Context, Timer};
-use crate::membership::{RESTART_WINDOW, StatusChange};
+use crate::membership::{Entry, RESTART_WINDOW, StatusChange};
 use crate::{Instant, MemberState, Output, Received};
 
 /// The doubts within this time after a `Missed` become one further `Missed`, unless a message comes between them.
@@ -92,6 +92,14 @@ impl Missed {
         }
         // Another member that has just departed may be back, too, and have confirmed messages of this one.
         cx.members.gone().all(|other| cx.now - other.since >= RESTART_WINDOW)
+    }
+
+    /// Users see a member come back that they saw down. `Missed` came when the node heard of the
+    /// member, and is repeated if the member's record has taken longer to arrive.
+    pub(super) fn on_late_return(&mut self, member: &Entry, cx: &mut Context<'_>) {
+        if cx.now - member.since >= COALESCE_PERIOD {
+            self.report(Doubt::MemberReturned, cx);
+        }
     }
 
     /// Returns whether the readers have got `Missed` later than this.

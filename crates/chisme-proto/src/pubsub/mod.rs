@@ -16,6 +16,7 @@ mod streams;
 use crate::content_log::ContentLog;
 use crate::context::Context;
 use crate::membership::StatusChange;
+use crate::types::Id;
 use crate::wire::{ContentId, message_from_bytes};
 use crate::{Message, NodeName, NodeState, Output, Received, Usage};
 use missed::{Doubt, Missed};
@@ -57,6 +58,13 @@ impl PubSub {
         }
         if !change.was_up && change.status.is_up() {
             self.sender_returned(change.id, cx);
+        }
+    }
+
+    /// Users saw a member down, and see it up now that the wait for its record has ended.
+    pub(crate) fn on_late_return(&mut self, member: &Id, cx: &mut Context<'_>) {
+        if let Some(entry) = cx.members.exactly(member) {
+            self.missed.on_late_return(entry, cx);
         }
     }
 

@@ -8,7 +8,7 @@ use chisme_proto::{
 };
 use chisme_sim::{FaultId, Simulation, few_seeds, millis, secs, seeds};
 
-use super::fixtures::{known_after, merge, texts};
+use super::fixtures::{known_after, merge, read_since, texts};
 
 fn tagged(value: &str) -> Record {
     Record::default().with_tags([("zone", value)].into())
@@ -191,6 +191,23 @@ fn message_of_a_new_member_follows_its_up() {
             assert!(up <= *received, "seed {seed}: {label}");
         }
     }
+}
+
+#[test]
+fn missed_accompanies_an_up_that_has_waited_for_the_record() {
+    let mut cluster = cluster_with_records(3, 1);
+    cluster.start("far");
+    cluster.run_for(secs(10));
+    cluster.crash("far");
+    cluster.run_for(secs(10));
+    let fault = start_member_with_blocked_record(&mut cluster);
+    cluster.run_for(secs(4));
+
+    let since = cluster.now();
+    cluster.end_fault(fault);
+    cluster.run_for(secs(10));
+    assert!(cluster.when("n0", "up far", since).is_some());
+    assert_eq!(read_since(&cluster, "n0", since), ["missed"]);
 }
 
 #[test]
