@@ -111,7 +111,8 @@ mod linux {
         agents[1].freeze();
         agents[2].freeze();
         until("both are down", || {
-            assert_eq!(health(&api, "web?passing").len(), 2, "an instance was dropped");
+            // The first suspect is left out, until the second suspicion follows.
+            assert_ne!(health(&api, "web?passing"), [], "all instances were dropped");
             agents[0].view().is_empty()
         });
         assert_eq!(agents[0].status()["health"]["state"], "cut_off");

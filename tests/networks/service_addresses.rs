@@ -1,13 +1,28 @@
 //! A service is offered at an address at which its callers reach it. The tests call the service.
 
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+
 use serde_json::Value;
 
 use super::fixtures::agent;
+use crate::harness::http::Api;
 use crate::harness::wait::until_some;
-use crate::harness::{Agent, Host, Net, Program, Run, Spec, until};
+use crate::harness::{Agent, Dns, Host, Net, Program, Run, Spec, secs, until, whenever_until};
+
+const DROP_IPV6: &str =
+    "add table ip6 f; add chain ip6 f in { type filter hook input priority 0; policy drop; }";
+
+const BILLING: &str = "billing.service.chisme.internal";
 
 /// Starts a web server that answers with the number of its host, and registers it.
 fn serve(host: &Host, agent: &Agent) -> Program {
+    let server = web_server(host);
+    agent.run(&["services", "register", "billing", "--port", "9002"]).expect_success();
+    server
+}
+
+fn web_server(host: &Host) -> Program {
     let script = format!(
         "import socket\n\
          server = socket.create_server(('::', 9002), family=socket.AF_INET6, dualstack_ipv6=True)\n\
@@ -21,7 +36,6 @@ fn serve(host: &Host, agent: &Agent) -> Program {
     );
     let server = Program::start(host.command("python3").args(["-c", &script]));
     server.expect("listening");
-    agent.run(&["services", "register", "billing", "--port", "9002"]).expect_success();
     server
 }
 
@@ -46,6 +60,46 @@ fn offered(caller: &Agent, owner: &Agent) -> Vec<String> {
 fn call(from: &Host, addr: &str) -> Option<u8> {
     let arguments = ["--noproxy", "*", "--silent", "--max-time", "5", addr];
     Run::of(from.command("curl").args(arguments)).stdout.parse().ok()
+}
+
+/// Starts an agent that also serves DNS. Host 1 is the seed.
+fn dns_agent(net: &Net, number: u8, more: &[&str]) -> Agent {
+    let spec = Spec::named(&format!("n{number}")).on(net.host(number)).seeds(&["10.77.0.1"]);
+    spec.args(&["--dns", "127.0.0.1:8600"]).args(more).start_ready()
+}
+
+/// Returns the lines of a DNS answer from the agent on this host.
+fn dig(host: &Host, query: &[&str]) -> Vec<String> {
+    let mut command = host.command("dig");
+    let printed = Run::of(command.args(["@127.0.0.1", "-p", "8600", "+short"]).args(query)).stdout;
+    printed.lines().map(str::to_owned).collect()
+}
+
+fn health(caller: &Agent, query: &str) -> Vec<Value> {
+    let rows = Api::of(caller.dir()).get(&format!("/v1/health/service/billing{query}")).json();
+    serde_json::from_value(rows).unwrap_or_default()
+}
+
+fn consul_address(row: &Value) -> String {
+    let own = row["Service"]["Address"].as_str().filter(|address| !address.is_empty());
+    own.or(row["Node"]["Address"].as_str()).expect("an address").to_owned()
+}
+
+/// Waits until DNS, `/v1/instances` and `?passing` each lead exactly to these hosts, over IPv4.
+#[track_caller]
+fn expect_calls(host: &Host, caller: &Agent, expected: &[u8]) {
+    let expected: BTreeSet<Option<u8>> = expected.iter().copied().map(Some).collect();
+    until("each interface leads to the expected hosts", || {
+        let mut native = Vec::new();
+        for instance in instances(caller) {
+            native.extend(instance["addrs"][0].as_str().map(|addr| addr.replace(":9002", "")));
+        }
+        let consul = health(caller, "?passing").iter().map(consul_address).collect();
+        [dig(host, &[BILLING]), native, consul].iter().all(|ips: &Vec<String>| {
+            let answers = ips.iter().map(|ip| call(host, &format!("{ip}:9002")));
+            ips.len() == expected.len() && answers.collect::<BTreeSet<_>>() == expected
+        })
+    });
 }
 
 fn publish_ports(router: &Host, inner: &str) {
@@ -125,37 +179,182 @@ fn floating_address_is_not_offered() {
 #[test]
 fn ipv6_address_is_offered_only_where_it_answers() {
     let Some(net) = Net::build(3) else { return };
-    net.host(3).nft(
-        "add table ip6 f; add chain ip6 f in { type filter hook input priority 0; policy drop; }",
-    );
+    net.host(3).nft(DROP_IPV6);
     let [mut owner, with_ipv6, without_ipv6] = [1, 2, 3].map(|number| agent(&net, number));
     owner.expect_ready();
     let _server = serve(net.host(1), &owner);
     until("both families are offered", || offered(&with_ipv6, &owner).len() == 2);
     assert_eq!(offered(&without_ipv6, &owner), ["10.77.0.1:9002"]);
+
+    net.host(2).nft(DROP_IPV6);
+    until("the broken family is withdrawn", || offered(&with_ipv6, &owner) == ["10.77.0.1:9002"]);
+    net.host(2).nft("delete table ip6 f");
+    until("it is offered again", || offered(&with_ipv6, &owner).len() == 2);
 }
 
 #[test]
-fn instance_that_only_relays_reach_is_marked_and_comes_last() {
+fn unreachable_instance_is_left_out_and_listed_with_the_reason() {
     let Some(net) = Net::build(3) else { return };
-    let [first, second, caller] = [1, 2, 3].map(|number| {
-        let mut agent = agent(&net, number);
-        agent.expect_ready();
-        agent
-    });
+    let [first, second, caller] = [1, 2, 3].map(|number| dns_agent(&net, number, &[]));
     let _servers = [serve(net.host(1), &first), serve(net.host(2), &second)];
-    offered(&caller, &first);
-    offered(&caller, &second);
+    expect_calls(net.host(3), &caller, &[1, 2]);
 
     net.partition(&[1], &[3]);
     caller.expect("unreachable", &first.name);
     caller.expect_log(&["member unreachable", &first.name]);
     until("`members` shows it", || caller.run(&["members"]).stdout.contains("alive, unreachable"));
-    for _ in 0..10 {
-        assert_eq!(instances(&caller)[0]["node"], *second.name);
-    }
+    expect_calls(net.host(3), &caller, &[2]);
+    until("the full health list has a critical check with the reason", || {
+        let check = &health(&caller, "")[0]["Checks"][1];
+        check["Status"] == "critical" && check["Output"].to_string().contains("unreachable")
+    });
+    until("`services` shows it", || caller.run(&["services"]).stdout.contains("(unreachable)"));
+    let targets = Api::of(caller.dir()).get("/v1/prometheus/billing").json();
+    assert_eq!(targets.as_array().map(Vec::len), Some(2), "{targets}");
 
     net.heal();
     caller.expect("reachable", &first.name);
-    assert_eq!(call(net.host(3), &offered(&caller, &first)[0]), Some(1));
+    expect_calls(net.host(3), &caller, &[1, 2]);
+}
+
+#[test]
+fn calls_stay_in_the_zone_until_it_has_no_instance() {
+    let Some(net) = Net::build(4) else { return };
+    let caller = dns_agent(&net, 1, &["--prefer", "zone,region"]);
+    let [far, mut middle, near] = [2, 3, 4].map(|number| dns_agent(&net, number, &[]));
+    for (agent, zone, region) in [
+        (&caller, "zone=a", "region=eu"),
+        (&near, "zone=a", "region=eu"),
+        (&middle, "zone=b", "region=eu"),
+        (&far, "zone=c", "region=us"),
+    ] {
+        agent.run(&["tags", "set", zone, region]).expect_success();
+    }
+    let _servers = [(2, &far), (3, &middle), (4, &near)].map(|(n, one)| serve(net.host(n), one));
+    expect_calls(net.host(1), &caller, &[4]);
+    expect_calls(net.host(2), &far, &[2, 3, 4]);
+    until("`near` sorts all instances", || {
+        let sorted: Vec<_> = health(&caller, "?near=_agent").iter().map(consul_address).collect();
+        sorted == ["10.77.0.4", "10.77.0.3", "10.77.0.2"]
+    });
+
+    until("`near` takes a node's name", || {
+        let rows = health(&caller, "?near=n2.chisme.test");
+        rows.first().map(consul_address).is_some_and(|first| first == "10.77.0.2")
+    });
+
+    near.run(&["services", "drain", "billing"]).expect_success();
+    expect_calls(net.host(1), &caller, &[3]);
+    middle.crash();
+    expect_calls(net.host(1), &caller, &[2]);
+    until("`services` shows the instance of the down member", || {
+        caller.run(&["services"]).stdout.contains(&format!("{} (down)", middle.name))
+    });
+}
+
+#[test]
+fn consul_node_name_resolves() {
+    let Some(net) = Net::build(2) else { return };
+    let caller = dns_agent(&net, 1, &[]);
+    let owner = Spec::named("Web_2").on(net.host(2)).seeds(&["10.77.0.1"]).start_ready();
+    let _server = serve(net.host(2), &owner);
+    let row = until_some("it is listed", || health(&caller, "").pop());
+    assert_eq!(row["Node"]["Node"], "web-2.chisme.test");
+    assert_eq!(dig(net.host(1), &["web-2.chisme.test.node.chisme.internal"]), ["10.77.0.2"]);
+    let node = Api::of(caller.dir()).get("/v1/catalog/node/web-2.chisme.test").json();
+    assert_eq!(node["Services"]["billing"]["Port"], 9002);
+}
+
+#[test]
+fn masquerading_router_is_not_offered() {
+    let Some(mut net) = Net::build(2) else { return };
+    net.add_behind(2, 9);
+    let caller = dns_agent(&net, 1, &[]);
+    let inside = dns_agent(&net, 9, &[]);
+    let _servers = [web_server(net.host(2)), serve(net.host(9), &inside)];
+    caller.expect("unreachable", &inside.name);
+    assert_eq!(dig(net.host(1), &[BILLING]), ["172.17.0.9"]);
+}
+
+#[test]
+fn service_returns_to_its_own_address_after_a_route_was_gone() {
+    let Some(mut net) = Net::build(2) else { return };
+    net.add_behind(2, 9);
+    let add_route = "route add 172.17.0.0/16 via 10.77.0.2";
+    net.host(1).ip_command(add_route);
+    let caller = dns_agent(&net, 1, &[]);
+    let inside = dns_agent(&net, 9, &[]);
+    let _servers = [web_server(net.host(2)), serve(net.host(9), &inside)];
+    expect_calls(net.host(1), &caller, &[9]);
+
+    net.host(1).ip_command("route del 172.17.0.0/16");
+    whenever_until("the router is not offered", secs(12), || {
+        !dig(net.host(1), &[BILLING]).contains(&"10.77.0.2".to_owned())
+    });
+    net.host(1).ip_command(add_route);
+    expect_calls(net.host(1), &caller, &[9]);
+    assert_eq!(offered(&caller, &inside), ["172.17.0.9:9002"]);
+}
+
+#[test]
+fn agent_in_a_container_finds_the_service_on_its_host() {
+    let Some(mut net) = Net::build(2) else { return };
+    net.add_behind(2, 9);
+    net.host(2).nft("add chain ip nat in { type nat hook prerouting priority -100; }");
+    net.host(2).nft("add rule ip nat in iifname eth0 th dport 4747 dnat to 172.17.0.9");
+    let outside = dns_agent(&net, 1, &[]);
+    let inside = dns_agent(&net, 9, &["--advertise", "10.77.0.2:4747"]);
+    let _server = web_server(net.host(2));
+    let register = ["services", "register", "billing", "--port", "9002", "--check", "port"];
+    inside.run(&register).expect_success();
+    expect_calls(net.host(1), &outside, &[2]);
+    expect_calls(net.host(9), &inside, &[2]);
+}
+
+#[test]
+fn loopback_address_is_offered_only_on_its_own_host() {
+    let Some(net) = Net::build(2) else { return };
+    let [owner, other] = [1, 2].map(|number| dns_agent(&net, number, &[]));
+    let spec = Spec::named("beside").on(net.host(1)).seeds(&["10.77.0.1"]);
+    let beside = spec.bind("0.0.0.0:4800").start_ready();
+    let _servers = [web_server(net.host(1)), web_server(net.host(2))];
+    let register = ["services", "register", "billing", "--port", "9002", "--address", "127.0.0.1"];
+    let registered = owner.run(&register);
+    assert!(registered.stderr.contains("offered only on this host"), "{registered}");
+    owner.expect_log(&["has the loopback address 127.0.0.1"]);
+    expect_calls(net.host(1), &owner, &[1]);
+    assert_eq!(offered(&beside, &owner), ["127.0.0.1:9002"]);
+    until("the other host knows it", || {
+        other.run(&["services"]).stdout.contains("only on its host")
+    });
+    expect_calls(net.host(2), &other, &[]);
+    assert_eq!(health(&other, ""), [] as [Value; 0]);
+}
+
+#[test]
+fn host_name_comes_with_its_addresses() {
+    let Some(net) = Net::build(2) else { return };
+    let mut dns = Dns::start(&net);
+    dns.publish(&[("db.chisme.test", &[net.host(2).ip()])]);
+    let agent = dns_agent(&net, 1, &["--dns-server", &dns.addr()]);
+    let register = ["services", "register", "billing", "--port", "9002"];
+    agent.run(&[&register[..], &["--address", "db.chisme.test"]].concat()).expect_success();
+    for transport in ["+notcp", "+tcp"] {
+        until("the CNAME has the address of its target", || {
+            dig(net.host(1), &[transport, BILLING]) == ["db.chisme.test.", "10.77.0.2"]
+        });
+    }
+
+    // A name with a CNAME record cannot have other records.
+    agent.run(&[&register[..], &["--id", "second"]].concat()).expect_success();
+    until("the answer has the addresses of both instances", || {
+        let found = BTreeSet::from_iter(dig(net.host(1), &[BILLING]));
+        found == ["10.77.0.1", "10.77.0.2"].map(String::from).into()
+    });
+
+    dns.publish(&[("db.chisme.test", &[Ipv4Addr::new(10, 77, 0, 99)])]);
+    let has_new_address = || dig(net.host(1), &[BILLING]).contains(&"10.77.0.99".to_owned());
+    until("the answer follows the name", has_new_address);
+    dns.stop();
+    whenever_until("an outage of the name server keeps the address", secs(12), has_new_address);
 }

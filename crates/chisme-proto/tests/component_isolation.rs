@@ -6,7 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// The module of each component. `join::leave` and `join::reconnect` are no part of `join`.
-const COMPONENTS: [&str; 19] = [
+const COMPONENTS: [&str; 20] = [
     "detector::lifelines",
     "detector::isolation",
     "detector::schedule",
@@ -22,6 +22,7 @@ const COMPONENTS: [&str; 19] = [
     "leases",
     "membership::admission",
     "metadata",
+    "path::address_tests",
     "path::mtu",
     "path::validation",
     "pubsub",

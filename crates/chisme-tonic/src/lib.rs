@@ -8,8 +8,9 @@
 //! # }
 //! ```
 //!
-//! Each request goes to one running instance, chosen by weight. Instances on suspect members are
-//! used only if there are no others. Without any instance, a request fails immediately with
+//! Each request goes to one instance of the [best group](select::best), chosen by weight. That
+//! leaves out suspected and unreachable instances, and follows the node's
+//! [preference](chisme::Builder::prefer). Without any instance, a request fails immediately with
 //! `Unavailable`. A draining instance receives no new requests, and finishes those in flight.
 //!
 //! If an instance crashes, its in-flight requests fail with `Unavailable`. If it is frozen or
@@ -141,9 +142,13 @@ impl Candidate for Target {
     fn id(&self) -> &str {
         self.instance.id()
     }
+
+    fn service(&self) -> Option<&chisme::Service> {
+        Some(&self.instance.service)
+    }
 }
 
-/// Returns a channel to the running instances of a service. The connections are not encrypted.
+/// Returns a channel to the instances of a service. The connections are not encrypted.
 ///
 /// As on any tonic channel, requests need a tokio runtime.
 pub fn channel(cluster: &Cluster, service: &str) -> ServiceChannel {
@@ -191,7 +196,7 @@ pub fn channel_with_connector(
     connect: impl Fn(Endpoint) -> Channel + Send + 'static,
 ) -> ServiceChannel {
     let targets = Targets {
-        instances: cluster.watch(service),
+        instances: cluster.watch_running(service),
         endpoint: Box::new(endpoint),
         connections: Connections::new(cluster.events(), Box::new(connect)),
         found: Vec::new(),
@@ -281,10 +286,11 @@ impl ServiceChannel {
         refused: &[Instance],
     ) -> Option<(Instance, Result<Connection, Status>)> {
         let mut targets = self.targets.lock().unwrap_or_else(PoisonError::into_inner);
+        let preference = targets.instances.preference();
         let mut left = route.select(targets.now());
         left.retain(|target| !refused.contains(&target.instance));
         let chosen = match route {
-            Route::Any => select::weighted(&left)?,
+            Route::Any => *select::weighted(&select::best(&left, &preference))?,
             // A request that names its instance also reaches one with the weight 0.
             _ => select::weighted(&left).or(left.first())?,
         };

@@ -72,7 +72,7 @@ async fn routed_request_reaches_its_instance_and_no_other() {
         let mut request = tonic::Request::new(HealthCheckRequest::default());
         request.extensions_mut().insert(Route::key([key]));
         let answer = HealthClient::new(channel.clone()).check(request).await;
-        let owner = chisme::select::owner(&a.instances("health"), [key]).cloned();
+        let owner = chisme::select::owner(&a.running_instances("health"), [key]).cloned();
         assert_eq!(answer.is_ok(), owner.expect("there are two").member.is_local, "key {key}");
     }
     for (name, works) in [("a@h", true), ("b@h", false), ("c@h", false)] {

@@ -41,7 +41,7 @@ pub(crate) async fn run(
     // A real service would open its port and fill its caches here.
     registered.set_status(ServiceStatus::Running).await?;
 
-    let mut instances = cluster.watch("billing");
+    let mut instances = cluster.watch_running("billing");
     loop {
         tokio::select! {
             biased;

@@ -74,7 +74,7 @@ async fn customer(
     RawQuery(query): RawQuery,
     uri: Uri,
 ) -> Response {
-    let instances = cluster.instances(SERVICE);
+    let instances = cluster.running_instances(SERVICE);
     let owner = select::owner(&instances, &id).filter(|owner| !owner.member.is_local);
     // Nodes may disagree on the owner for a moment. So a request is redirected only once.
     match owner.and_then(|owner| owner.addr()).filter(|_| query.is_none()) {

@@ -34,7 +34,10 @@ def records_converge(history: History) -> Cases:
 
 @promise(
     Kind.TIMING,
-    Quote("Once views agree, DNS returns the addresses of exactly the running instances."),
+    Quote(
+        "Once views agree and all members reach each other, DNS returns the addresses of exactly"
+        " the running instances."
+    ),
 )
 def dns_converges(history: History) -> Cases:
     """Every agent answers with the addresses of exactly the running instances."""
@@ -58,7 +61,8 @@ def statuses_follow_checks(history: History) -> Cases:
 @promise(
     Kind.TIMING,
     Quote(
-        "Once views agree, a blocking query with `passing` returns exactly the healthy instances."
+        "Under the same conditions, a blocking query with `passing` returns exactly the healthy"
+        " instances."
     ),
 )
 def proxies_converge(history: History) -> Cases:

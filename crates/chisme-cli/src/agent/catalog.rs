@@ -83,7 +83,7 @@ impl Listing {
             return Ok(());
         }
         for member in self.snapshot.members() {
-            if member.record.services.values().any(|service| service.name == name) {
+            if member.record.services.values().any(|service| service.has_name(name)) {
                 return Ok(());
             }
         }
@@ -141,6 +141,15 @@ impl Catalog {
             }
         });
         catalog
+    }
+
+    /// Returns the members for people to look at, in any state of the node. They include those that
+    /// are down and still listed.
+    pub(crate) fn overview(&self) -> Arc<Snapshot> {
+        let mut history = self.history.lock();
+        let (state, since) = self.cluster.state_since();
+        history.follow_state(state, since);
+        history.listing(self.cluster.snapshot(), self.retention, self.cluster.now())
     }
 
     /// Returns the present catalog. It never waits.

@@ -35,7 +35,7 @@ impl Client {
         self.call(Method::GET, "/v1/services", &()).await
     }
 
-    /// Returns the running instances of a service. `name` must be valid.
+    /// Returns the instances of a service that should get requests. `name` must be valid.
     pub(crate) async fn instances(&self, name: &str) -> Result<Vec<Instance>, ClientError> {
         self.call(Method::GET, &format!("/v1/instances/{}", escape(name)), &()).await
     }

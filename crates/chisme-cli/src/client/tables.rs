@@ -75,13 +75,16 @@ pub(super) fn service_table(instances: &[Instance], has_colours: bool) -> String
         } else if member.state == MemberState::Suspect {
             node += " (suspected)";
         } else if member.state == MemberState::Down {
-            node += " (last known)";
+            node += if service.status.accepts_requests() { " (last known)" } else { " (down)" };
         } else if member.is_in_doubt() {
             node += &format!(" ({})", member.reachability);
         }
         let mut addrs: Vec<String> = instance.addrs().map(|addr| addr.to_string()).collect();
         if addrs.is_empty() {
             addrs.extend(instance.authority());
+        }
+        if member.is_out_of_reach(service) {
+            addrs.push(format!("{} (only on its host)", service.address));
         }
         let mut name = service.name.clone();
         if service.id != service.name {

@@ -54,6 +54,7 @@ pub(super) fn builder(settings: &Settings, record: &Record, cookies: &Cookies) -
         .resolver(resolver_settings(settings))
         .detector(args.preset.detector())
         .require_seeds(args.require_seeds)
+        .prefer(&args.prefer)
         .lifelines(args.lifelines)
         .record_retention(args.down_retention.max(args.stale_timeout))
         .encryption(args.encrypt);

@@ -181,7 +181,8 @@ async fn run_node(
         serve_http(http, &settings, &state, &mut servers, stopping)?;
     }
     if let Some(dns) = dns {
-        dns.start(Arc::clone(&state.catalog), Arc::clone(&state.refusals))?;
+        let resolver = Resolver::new(resolver_settings(&settings));
+        dns.start(Arc::clone(&state.catalog), Arc::clone(&state.refusals), resolver)?;
     }
     let systemd = tokio::spawn(systemd::notify(state.cluster.clone()));
 

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use chisme::select::{self, Candidate};
 use chisme::{Member, Service, Snapshot};
 
 use super::names;
@@ -32,14 +33,25 @@ struct Offered {
     gone_since: Option<Instant>,
 }
 
-/// A running instance of a service.
+/// An instance of a service.
+#[derive(Clone, Copy)]
 pub(super) struct Instance<'a> {
     pub(super) member: &'a Member,
     pub(super) service: &'a Service,
-    /// The priority of its SRV record: 1 if it is near, 2 if not, 3 if its member is suspected or unreachable.
-    pub(super) priority: u16,
-    /// The place among instances of the same priority: the smallest comes first.
-    sort_key: f64,
+}
+
+impl Candidate for Instance<'_> {
+    fn member(&self) -> &Member {
+        self.member
+    }
+
+    fn weight(&self) -> u16 {
+        self.service.weight
+    }
+
+    fn service(&self) -> Option<&Service> {
+        Some(self.service)
+    }
 }
 
 impl Instance<'_> {
@@ -80,8 +92,8 @@ impl Directory {
         }
     }
 
-    /// Returns the running instances for a name before `service.DOMAIN`, in the order in which clients should take them. None
-    /// if there is no such name.
+    /// Returns the instances for a name before `service.DOMAIN` that should get requests, shuffled
+    /// by weight. None if there is no such name.
     pub(super) fn instances(&self, queried: &str) -> Option<Vec<Instance<'_>>> {
         if let Some((name, protocol)) = queried.rsplit_once("._")
             && let Some(name) = name.strip_prefix('_')
@@ -105,51 +117,33 @@ impl Directory {
         (is_protocol || self.services.has_below(queried)).then(Vec::new)
     }
 
-    /// Returns the running instances with this tag. None if no instance has the tag, in whatever status.
+    /// Returns the best group of the instances with this tag. None if no instance has the tag, in
+    /// whatever status.
     fn select(&self, offered: &Offered, tag: Option<&str>) -> Option<Vec<Instance<'_>>> {
-        let mut is_known = offered.members.is_empty();
-        let mut instances = Vec::new();
-        for (member, service) in self.all_instances(offered) {
-            if tag.is_some_and(|tag| !has_tag(service, tag)) {
-                continue;
-            }
-            is_known = true;
-            // An instance with the weight 0 gets no requests.
-            if service.status.accepts_requests() && service.weight > 0 {
-                let priority = self.priority(member);
-                instances.push(Instance {
-                    member,
-                    service,
-                    priority,
-                    sort_key: draw(service.weight),
-                });
-            }
+        let mut all = self.all_instances(offered);
+        all.retain(|one| tag.is_none_or(|tag| has_tag(one.service, tag)));
+        if all.is_empty() && !offered.members.is_empty() {
+            return None;
         }
-        instances.sort_unstable_by(|a, b| {
-            a.priority.cmp(&b.priority).then_with(|| a.sort_key.total_cmp(&b.sort_key))
-        });
-        is_known.then_some(instances)
+        let mut drawn = Vec::new();
+        for &instance in select::best(&all, &self.snapshot.preference()) {
+            drawn.push((draw(instance.service.weight), instance));
+        }
+        drawn.sort_unstable_by(|a, b| a.0.total_cmp(&b.0));
+        Some(drawn.into_iter().map(|(_, instance)| instance).collect())
     }
 
-    fn all_instances(&self, offered: &Offered) -> Vec<(&Member, &Service)> {
+    fn all_instances(&self, offered: &Offered) -> Vec<Instance<'_>> {
         let mut all = Vec::new();
         for &place in &offered.members {
             let member = &self.snapshot.members()[place];
-            let services = member.record.services.values();
-            all.extend(services.filter(|one| one.name == offered.name).map(|one| (member, one)));
+            for service in member.record.services.values() {
+                if service.has_name(&offered.name) {
+                    all.push(Instance { member, service });
+                }
+            }
         }
         all
-    }
-
-    fn priority(&self, member: &Member) -> u16 {
-        let home = self.snapshot.local().zone();
-        if member.is_in_doubt() {
-            3
-        } else if home.is_none() || member.zone() == home {
-            1
-        } else {
-            2
-        }
     }
 }
 
@@ -160,18 +154,18 @@ fn draw(weight: u16) -> f64 {
 }
 
 fn services(snapshot: &Snapshot) -> Tree<Offered> {
-    let mut places: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
+    let mut places: BTreeMap<String, Vec<usize>> = BTreeMap::new();
     for (place, member) in snapshot.members().iter().enumerate() {
         for service in member.record.services.values() {
-            let members = places.entry(&service.name).or_default();
+            let members = places.entry(service.name.to_ascii_lowercase()).or_default();
             if members.last() != Some(&place) {
                 members.push(place);
             }
         }
     }
     let mut services = Tree::default();
-    for (in_dns, name) in names::of_services(places.keys().copied()) {
-        let members = places.remove(name).unwrap_or_default();
+    for (in_dns, name) in names::of_services(places.keys().map(String::as_str)) {
+        let members = places[name].clone();
         services.0.insert(
             reversed(&in_dns),
             Offered { name: name.to_owned(), members, gone_since: None },
@@ -183,14 +177,18 @@ fn services(snapshot: &Snapshot) -> Tree<Offered> {
 fn members(snapshot: &Snapshot) -> Tree<Option<usize>> {
     let mut members = Tree::default();
     let mut short_names = Tree::default();
+    let mut host_names = Tree::default();
     let mut whole_names = Tree::default();
     for (place, member) in snapshot.members().iter().enumerate() {
         let tree = if member.state.is_up() { &mut short_names } else { &mut members };
         tree.add(&names::of(member.name.local()), place);
+        host_names.add(&names::host_name(&member.name), place);
         whole_names.add(&names::of_member(&member.name), place);
     }
-    // Short names of members that are up replace those of members that are down, and whole names replace both.
+    // Short names of members that are up replace those of members that are down. Whole names are
+    // the targets of SRV records, so they replace all others.
     members.0.append(&mut short_names.0);
+    members.0.append(&mut host_names.0);
     members.0.append(&mut whole_names.0);
     members
 }

@@ -55,7 +55,9 @@ impl NameServer {
             Message::from_vec(&answer).expect("a valid answer");
         }
         for transport in [Transport::Udp, Transport::Tcp] {
-            let Some(answer) = self.0.answer(message, transport, Source::Local) else { continue };
+            let Some(answer) = self.0.answer(message, transport, Source::Local).message else {
+                continue;
+            };
             assert!(transport == Transport::Tcp || answer.len() <= 1232);
             let read = Message::from_vec(&answer).expect("a valid answer");
             assert_eq!(read.metadata.message_type, MessageType::Response);

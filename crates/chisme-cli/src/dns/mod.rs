@@ -2,10 +2,11 @@
 //!
 //! `server` passes a message to `responder`. `query` parses it, `zone` chooses the records, and `response` encodes them.
 //! `directory` looks up services and members by their DNS `names`. `rate_limit` prevents amplification attacks, and
-//! `static_zone` serves the demo's records.
+//! `host_cache` resolves the host names of services. `static_zone` serves the demo's records.
 
 mod directory;
 pub(crate) mod fuzzing;
+mod host_cache;
 mod names;
 mod query;
 mod rate_limit;
@@ -17,5 +18,5 @@ pub(crate) mod static_zone;
 mod tests;
 mod zone;
 
-pub(crate) use self::names::notes;
+pub(crate) use self::names::{host_name, is_host_name_of, notes};
 pub(crate) use self::server::Server;

@@ -15,6 +15,18 @@ pub(super) fn of_member(name: &NodeName) -> String {
     of(&name.as_str().replacen('@', ".", 1))
 }
 
+/// Returns a member's node name in the Consul API: a host name that resolves below `node.DOMAIN`.
+pub(crate) fn host_name(name: &NodeName) -> String {
+    let with_hyphens = of_member(name).replace('_', "-");
+    let labels: Vec<&str> = with_hyphens.split('.').map(|label| label.trim_matches('-')).collect();
+    of(&labels.join("."))
+}
+
+/// Returns whether a client of the Consul API means this member. `name@host` works too.
+pub(crate) fn is_host_name_of(text: &str, name: &NodeName) -> bool {
+    text == name.as_str() || text.eq_ignore_ascii_case(&host_name(name))
+}
+
 /// Returns what an address is called before `addr.DOMAIN`: its bytes in hexadecimal digits, as in Consul.
 pub(super) fn of_ip(ip: IpAddr) -> String {
     match ip {
@@ -58,8 +70,9 @@ pub(super) fn of(text: &str) -> String {
     name
 }
 
-/// Returns the services by their names in DNS. The names must be in alphabetical order. If several are the same in DNS, it
-/// has only one of these services: that which is called so everywhere, or else the first one.
+/// Returns the services by their names in DNS. The names must be in alphabetical order and
+/// in lower case. If several are the same in DNS, it has only one of these services: that which is
+/// called so everywhere, or else the first one.
 pub(super) fn of_services<'a>(names: impl Iterator<Item = &'a str>) -> BTreeMap<String, &'a str> {
     let mut services = BTreeMap::new();
     for name in names {
@@ -75,15 +88,15 @@ pub(super) fn of_services<'a>(names: impl Iterator<Item = &'a str>) -> BTreeMap<
 
 /// Returns a line for each service that has another name in DNS, or none.
 pub(crate) fn notes<'a>(names: impl Iterator<Item = &'a str>) -> Vec<String> {
-    let names: BTreeSet<&str> = names.collect();
-    let services = of_services(names.iter().copied());
+    let names: BTreeSet<String> = names.map(str::to_ascii_lowercase).collect();
+    let services = of_services(names.iter().map(String::as_str));
     let mut notes = Vec::new();
-    for name in names {
+    for name in &names {
         let in_dns = of(name);
         let owner = services[&in_dns];
         if owner != name {
             notes.push(format!("{name} is not in DNS, because {owner} has the same DNS name."));
-        } else if !in_dns.eq_ignore_ascii_case(name) {
+        } else if in_dns != *name {
             notes.push(format!("{name} is {in_dns} in DNS."));
         }
     }
@@ -117,11 +130,9 @@ mod tests {
         assert_eq!(
             notes(names.into_iter()),
             [
-                "Mail is not in DNS, because mail has the same DNS name.",
                 "a/b is a-b in DNS.",
                 "c/d is not in DNS, because c-d has the same DNS name.",
-                "x/Y is x-y in DNS.",
-                "x/y is not in DNS, because x/Y has the same DNS name.",
+                "x/y is x-y in DNS.",
             ]
         );
     }

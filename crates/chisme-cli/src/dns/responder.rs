@@ -1,5 +1,7 @@
 //! Answers a DNS message from the catalog of the agent.
 
+use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,6 +10,7 @@ use hickory_proto::op::ResponseCode;
 use parking_lot::Mutex;
 
 use super::directory::Directory;
+use super::host_cache::{HostCache, Pending};
 use super::query::{self, Transport};
 use super::response;
 use super::zone::{self, Answer, Zone};
@@ -15,6 +18,9 @@ use crate::agent::catalog::{Listing, lacks_records};
 use crate::agent::refusals::{Reason, Refusals};
 use crate::config::dns_domain::Domain;
 use crate::listener::source::Source;
+
+/// How many names in the agent's own domain one query may resolve for its instances.
+const MAX_OWN_NAMES: usize = 32;
 
 /// Answers queries.
 pub(super) struct Responder {
@@ -24,6 +30,22 @@ pub(super) struct Responder {
     view: Box<dyn Fn() -> Option<Listing> + Send + Sync>,
     /// The directory of the last query. It is built again if the view has changed since.
     directory: Mutex<Option<Arc<Directory>>>,
+    hosts: Option<HostCache>,
+}
+
+/// The response to a message, from what the agent knows now.
+#[derive(Default)]
+pub(super) struct Reply {
+    /// None if the message deserves no response.
+    pub(super) message: Option<Vec<u8>>,
+    /// After these lookups, the same message may get a better response.
+    pub(super) pending: Pending,
+}
+
+impl From<Option<Vec<u8>>> for Reply {
+    fn from(message: Option<Vec<u8>>) -> Self {
+        Self { message, pending: Pending::default() }
+    }
 }
 
 impl Responder {
@@ -36,19 +58,18 @@ impl Responder {
         view: impl Fn() -> Option<Listing> + Send + Sync + 'static,
     ) -> Self {
         let zone = Zone::new(domain, cluster, ttl);
-        Self { zone, refusals, view: Box::new(view), directory: Mutex::default() }
+        Self { zone, refusals, view: Box::new(view), directory: Mutex::default(), hosts: None }
     }
 
-    /// Returns the answer to a message, or none if it deserves none.
-    pub(super) fn answer(
-        &self,
-        message: &[u8],
-        transport: Transport,
-        client: Source,
-    ) -> Option<Vec<u8>> {
+    /// Adds the addresses of services that have a host name.
+    pub(super) fn with_hosts(self, hosts: HostCache) -> Self {
+        Self { hosts: Some(hosts), ..self }
+    }
+
+    pub(super) fn answer(&self, message: &[u8], transport: Transport, client: Source) -> Reply {
         let query = match query::read(message) {
             Ok(query) => query,
-            Err(refusal) => return refusal,
+            Err(refusal) => return refusal.into(),
         };
         if zone::before(&query.name, &self.zone.domain).is_none() {
             self.record_foreign_domain(&query.name, client);
@@ -58,14 +79,44 @@ impl Responder {
         let is_complete = listing.as_ref().is_some_and(|listing| listing.is_complete);
         let snapshot = listing.map(|listing| listing.snapshot);
         let directory = snapshot.clone().map(|snapshot| self.directory(snapshot));
-        let mut answer = self.zone.answer(directory.as_deref(), &query, limit);
+        let mut pending = Pending::default();
+        let mut own_names = BTreeMap::new();
+        let mut resolve = |host: &str| {
+            let (Some(name), Some(directory)) = (self.own_name(host), &directory) else {
+                return self.resolve_foreign(host, &mut pending);
+            };
+            if own_names.len() == MAX_OWN_NAMES && !own_names.contains_key(&name) {
+                return Vec::new();
+            }
+            let ips = own_names.entry(name).or_insert_with_key(|name| {
+                let resolve = &mut |host: &str| self.resolve_foreign(host, &mut pending);
+                self.zone.addresses_of(directory, name, limit, resolve)
+            });
+            ips.clone()
+        };
+        let mut answer = self.zone.answer(directory.as_deref(), &query, limit, &mut resolve);
         if !is_complete && answer.zone_at.is_some() && answer.records.is_empty() {
             answer = Answer::unknown();
         }
         if answer.code == ResponseCode::NXDomain && snapshot.as_deref().is_some_and(lacks_records) {
             answer = Answer::unknown();
         }
-        Some(response::write(&query, &answer, &self.zone, transport))
+        Reply { message: Some(response::write(&query, &answer, &self.zone, transport)), pending }
+    }
+
+    /// Returns a host name in lower case, if it is in this agent's own domain.
+    fn own_name(&self, host: &str) -> Option<String> {
+        let name = host.trim_end_matches('.').to_ascii_lowercase();
+        zone::before(&name, &self.zone.domain).is_some().then_some(name)
+    }
+
+    /// Returns the addresses of a host name in another domain. A lookup in the own domain would
+    /// come back to this agent, and keep old addresses alive.
+    fn resolve_foreign(&self, host: &str, pending: &mut Pending) -> Vec<IpAddr> {
+        match &self.hosts {
+            Some(hosts) if self.own_name(host).is_none() => hosts.addresses(host, pending),
+            _ => Vec::new(),
+        }
     }
 
     /// Records at most the domain of the name. The status is open to all readers, and a host may

@@ -2,6 +2,7 @@
 //!
 //! hickory compresses only the first 120 names of a message, so a TCP response holds about 1,400 addresses.
 
+use std::iter::once;
 use std::net::IpAddr;
 
 use hickory_proto::op::{Edns, Metadata, emit_message_parts};
@@ -18,9 +19,11 @@ const SOA_REFRESH: i32 = 3600;
 const SOA_RETRY: i32 = 600;
 const SOA_EXPIRE: i32 = 86400;
 
-/// A record of the answer section, and the additional records that are sent with it.
+/// A record of the answer section, and the records that are sent with it.
 struct Entry {
     answer: rr::Record,
+    /// The addresses of a CNAME's target, which follow it in the answer section.
+    targets: Vec<rr::Record>,
     additionals: Vec<rr::Record>,
 }
 
@@ -93,7 +96,7 @@ fn encode(
     let header = emit_message_parts(
         &metadata,
         &mut [&query.question].into_iter(),
-        &mut entries.iter().map(|entry| &entry.answer),
+        &mut entries.iter().flat_map(|entry| once(&entry.answer).chain(&entry.targets)),
         &mut authority.into_iter(),
         &mut entries.iter().flat_map(|entry| &entry.additionals),
         query.edns.as_ref().map(edns).as_ref(),
@@ -115,11 +118,15 @@ fn edns(request: &Edns) -> Edns {
 
 fn entry(record: &Record, query: &Query, zone: &Zone) -> Entry {
     let owner = query.question.name.clone();
+    let mut targets = Vec::new();
     let mut additionals = Vec::new();
     let answer = match record {
         Record::Address(ip) => address(owner, *ip, zone),
         Record::Soa => soa(owner, query, zone),
-        Record::Alias(host) => {
+        Record::Alias(host, ips) => {
+            for &ip in ips {
+                targets.push(address(target_name(host), ip, zone));
+            }
             rr::Record::from_rdata(owner, zone.ttl, RData::CNAME(CNAME(target_name(host))))
         }
         Record::Srv(target) => {
@@ -131,7 +138,7 @@ fn entry(record: &Record, query: &Query, zone: &Zone) -> Entry {
             rr::Record::from_rdata(owner, zone.ttl, RData::SRV(srv))
         }
     };
-    Entry { answer, additionals }
+    Entry { answer, targets, additionals }
 }
 
 fn target_name(name: &str) -> Name {

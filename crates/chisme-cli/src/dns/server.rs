@@ -6,17 +6,20 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use chisme::seed::Resolver;
 use chisme_proto::ClusterName;
 use metrics::{Counter, counter, describe_counter};
 use quinn_udp::{RecvMeta, Transmit, UdpSocketState};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::runtime::Handle;
+use tokio::task::JoinSet;
 use tokio::time::timeout;
 
+use super::host_cache::HostCache;
 use super::query::Transport;
 use super::rate_limit::RateLimit;
-use super::responder::Responder;
+use super::responder::{Reply, Responder};
 use super::response;
 use crate::agent::catalog::Catalog;
 use crate::agent::refusals::Refusals;
@@ -42,6 +45,10 @@ const MAX_QUERY_BYTES: usize = 4096;
 /// The kernel may hand over several datagrams of a client at once. Together they have at most so many bytes.
 const MAX_RECEIVED_BYTES: usize = 1 << 16;
 
+/// The maximum number of UDP queries that wait for the lookup of a host name. Further ones are
+/// answered with what is known.
+const MAX_WAITING_QUERIES: usize = 256;
+
 /// How many ports are tried to find one that is free for both UDP and TCP.
 const PORT_TRIES: usize = 50;
 
@@ -61,8 +68,8 @@ pub(super) struct Sockets {
     tcp: TcpListener,
 }
 
-/// Returns the answer to the message of a client, or none if it deserves none.
-type Respond = dyn Fn(&[u8], Transport, Source) -> Option<Vec<u8>> + Send + Sync;
+/// Answers the message of a client.
+type Respond = dyn Fn(&[u8], Transport, Source) -> Reply + Send + Sync;
 
 impl Server {
     /// Opens the address that the settings name. None if they name none.
@@ -83,11 +90,17 @@ impl Server {
     }
 
     /// Answers from what the node knows, until the process ends.
-    pub(crate) fn start(self, catalog: Arc<Catalog>, refusals: Arc<Refusals>) -> io::Result<()> {
+    pub(crate) fn start(
+        self,
+        catalog: Arc<Catalog>,
+        refusals: Arc<Refusals>,
+        resolver: Resolver,
+    ) -> io::Result<()> {
         let domain = &self.domain;
         tracing::info!("serving DNS for {domain} on {}", self.sockets.local_addr()?);
         let view = move || catalog.listing().ok();
-        let responder = Responder::new(domain, self.cluster.as_str(), self.ttl, refusals, view);
+        let responder = Responder::new(domain, self.cluster.as_str(), self.ttl, refusals, view)
+            .with_hosts(HostCache::new(resolver, self.runtime.clone()));
         let _runtime = self.runtime.enter();
         self.sockets
             .serve(move |message, transport, client| responder.answer(message, transport, client))
@@ -115,7 +128,7 @@ impl Sockets {
     /// Answers all messages by `respond`, until the process ends.
     pub(super) fn serve(
         self,
-        respond: impl Fn(&[u8], Transport, Source) -> Option<Vec<u8>> + Send + Sync + 'static,
+        respond: impl Fn(&[u8], Transport, Source) -> Reply + Send + Sync + 'static,
     ) -> io::Result<()> {
         let respond: Arc<Respond> = Arc::new(respond);
         let messages = UdpSocketState::new((&self.udp).into())?;
@@ -141,46 +154,70 @@ impl UdpResponder {
         Self { respond, limit, rate_limited: counter!(RATE_LIMITED_METRIC) }
     }
 
-    fn answer(&mut self, query: &[u8], client: IpAddr) -> Option<Vec<u8>> {
+    fn answer(&mut self, query: &[u8], client: IpAddr) -> Reply {
         if !self.limit.allows(client, Instant::now()) {
             self.rate_limited.increment(1);
-            return response::truncated(query);
+            return response::truncated(query).into();
         }
-        let answer = (self.respond)(query, Transport::Udp, Source::Ip(client))?;
-        self.limit.add(client, answer.len());
-        Some(answer)
+        let reply = panics::isolate(|| (self.respond)(query, Transport::Udp, Source::Ip(client)));
+        let reply = reply.unwrap_or_default();
+        self.limit.add(client, reply.message.as_ref().map_or(0, Vec::len));
+        reply
     }
 }
 
-/// Answers each datagram from the address to which the client has sent it. Otherwise, the client would ignore the answer.
+/// Answers datagrams. A query that needs a lookup is answered afterwards, and delays no other.
 async fn answer_datagrams(udp: UdpSocket, messages: UdpSocketState, mut responder: UdpResponder) {
     let mut buffer = vec![0; MAX_RECEIVED_BYTES];
+    let mut waiting: JoinSet<(Vec<u8>, RecvMeta)> = JoinSet::new();
     loop {
         let mut found = [RecvMeta::default()];
-        let received = udp.async_io(Interest::READABLE, || {
+        let receive = udp.async_io(Interest::READABLE, || {
             let mut buffers = [IoSliceMut::new(&mut buffer)];
             messages.recv((&udp).into(), &mut buffers, &mut found)
         });
-        if let Err(error) = received.await {
+        let received = tokio::select! {
+            received = receive => received,
+            Some(Ok((query, meta))) = waiting.join_next() => {
+                let reply = responder.answer(&query, meta.addr.ip().to_canonical());
+                send_reply(&udp, &messages, &reply, &meta);
+                continue;
+            }
+        };
+        if let Err(error) = received {
             // It concerns an earlier answer.
             tracing::debug!(%error, "cannot send a DNS response");
             continue;
         }
-        let [RecvMeta { addr, len, stride, dst_ip, .. }] = found;
-        for query in buffer[..len].chunks(stride.max(1)) {
-            let answer = panics::isolate(|| responder.answer(query, addr.ip().to_canonical()));
-            let Ok(Some(answer)) = answer else { continue };
-            let datagram = Transmit {
-                destination: addr,
-                ecn: None,
-                contents: &answer,
-                segment_size: None,
-                src_ip: dst_ip.map(|ip| ip.to_canonical()),
-            };
-            // If the kernel does not take it, the client asks again.
-            _ = messages.try_send((&udp).into(), &datagram);
+        let [meta] = found;
+        for query in buffer[..meta.len].chunks(meta.stride.max(1)) {
+            let reply = responder.answer(query, meta.addr.ip().to_canonical());
+            let may_wait = waiting.len() < MAX_WAITING_QUERIES && query.len() <= MAX_QUERY_BYTES;
+            if reply.pending.is_empty() || !may_wait {
+                send_reply(&udp, &messages, &reply, &meta);
+                continue;
+            }
+            let query = query.to_vec();
+            waiting.spawn(async move {
+                reply.pending.wait().await;
+                (query, meta)
+            });
         }
     }
+}
+
+/// Sends a reply from the address to which the query was sent. Otherwise the client ignores it.
+fn send_reply(udp: &UdpSocket, messages: &UdpSocketState, reply: &Reply, query: &RecvMeta) {
+    let Some(message) = &reply.message else { return };
+    let datagram = Transmit {
+        destination: query.addr,
+        ecn: None,
+        contents: message,
+        segment_size: None,
+        src_ip: query.dst_ip.map(|ip| ip.to_canonical()),
+    };
+    // If the kernel does not take it, the client asks again.
+    _ = messages.try_send(udp.into(), &datagram);
 }
 
 async fn answer_connections(listener: TcpListener, clients: Clients, respond: Arc<Respond>) {
@@ -208,10 +245,12 @@ async fn answer_connection(
         }
         let mut query = vec![0; len];
         timeout(TCP_TIMEOUT, stream.read_exact(&mut query)).await??;
-        let respond = Arc::clone(&respond);
-        let source = client.source();
-        let answer = client.run(move || respond(&query, Transport::Tcp, source)).await;
-        let Ok(Some(answer)) = answer else {
+        let mut reply = answer_on_worker(&client, &respond, query.clone()).await;
+        if !reply.pending.is_empty() {
+            reply.pending.wait().await;
+            reply = answer_on_worker(&client, &respond, query).await;
+        }
+        let Some(answer) = reply.message else {
             return Err(io::ErrorKind::InvalidData.into());
         };
         let len = u16::try_from(answer.len()).expect("answers are not longer");
@@ -219,4 +258,10 @@ async fn answer_connection(
         drop(answer);
         timeout(TCP_TIMEOUT, stream.write_all(&framed)).await??;
     }
+}
+
+async fn answer_on_worker(client: &Client, respond: &Arc<Respond>, query: Vec<u8>) -> Reply {
+    let respond = Arc::clone(respond);
+    let source = client.source();
+    client.run(move || respond(&query, Transport::Tcp, source)).await.unwrap_or_default()
 }

@@ -45,7 +45,7 @@ impl StaticZone {
         let published = Arc::clone(&entries);
         sockets.serve(move |message, transport, _| {
             let entries = published.lock();
-            answer(&zone, &entries, message, transport)
+            answer(&zone, &entries, message, transport).into()
         })?;
         Ok(Self { addr, entries })
     }
@@ -96,7 +96,7 @@ impl Entry {
             Record::Address(IpAddr::V4(_)) => RecordType::A,
             Record::Address(IpAddr::V6(_)) => RecordType::AAAA,
             Record::Srv(_) => RecordType::SRV,
-            Record::Alias(_) => RecordType::CNAME,
+            Record::Alias(..) => RecordType::CNAME,
             Record::Soa => RecordType::SOA,
         }
     }

@@ -32,8 +32,16 @@ fn member(name: &str, ip: [u8; 4], zone: &str, services: Vec<Service>) -> Member
 }
 
 fn responder(ttl: u64, members: Vec<Member>) -> Responder {
+    responder_of(ttl, snapshot(members))
+}
+
+fn snapshot(members: Vec<Member>) -> Snapshot {
     let mut members = members.into_iter();
-    let snapshot = Arc::new(Snapshot::new(members.next().expect("this node"), members));
+    Snapshot::new(members.next().expect("this node"), members)
+}
+
+fn responder_of(ttl: u64, snapshot: Snapshot) -> Responder {
+    let snapshot = Arc::new(snapshot);
     let ttl = Duration::from_secs(ttl);
     Responder::new(&Domain::default(), "dc1", ttl, Arc::new(Refusals::new()), move || {
         Some(Listing { snapshot: Arc::clone(&snapshot), is_complete: true })
@@ -48,15 +56,14 @@ fn cluster() -> Vec<Member> {
         Service::new("a.b", 1),
         Service::new("spare", 1).weight(0),
     ];
-    let mut suspect = member("n4@two", [10, 0, 0, 4], "eu-1", vec![billing("v2")]);
-    suspect.state = MemberState::Suspect;
-    suspect.endpoints.set("[fd00::4]:4747".parse().expect("an address"));
+    let mut dual_stack = member("n4@two", [10, 0, 0, 4], "eu-1", vec![billing("v2")]);
+    dual_stack.endpoints.set("[fd00::4]:4747".parse().expect("an address"));
     let primary = billing("1.9").tag("primary");
     vec![
         member("n1@one", [10, 0, 0, 1], "eu-1", vec![billing("2.3")]),
         member("n2@two", [10, 0, 0, 2], "eu-1", vec![billing("2.4.1")]),
         member("n3@three.example.com", [10, 0, 0, 3], "eu-2", vec![primary, mail]),
-        suspect,
+        dual_stack,
         member("n2@five", [10, 0, 0, 5], "eu-2", others),
     ]
 }
@@ -118,6 +125,7 @@ fn resolve(
 ) -> Message {
     let answer = responder
         .answer(&query(queried, kind, payload), transport, Source::Local)
+        .message
         .expect("an answer");
     let limit = match transport {
         Transport::Udp => payload.unwrap_or(512).min(1232),
@@ -194,25 +202,38 @@ fn answers_belong_to_the_zone_that_is_forwarded() {
 }
 
 #[test]
-fn near_instances_come_first_and_suspected_last() {
-    let responder = responder(0, cluster());
-    let answer = tcp(&responder, BILLING, RecordType::SRV);
-    let mut found = Vec::new();
-    for record in &answer.answers {
-        let RData::SRV(srv) = &record.data else { panic!("{answer}") };
-        assert_eq!((srv.port, srv.weight), (9000, 1));
-        found.push((srv.priority, srv.target.to_ascii()));
+fn answer_has_only_the_best_group() {
+    let mut members = cluster();
+    members[3].state = MemberState::Suspect;
+    let all = ["n1.one", "n2.two", "n3.three.example.com"];
+    for (prefer, expected) in [(&[][..], &all[..]), (&["zone"], &all[..2])] {
+        let responder = responder_of(0, snapshot(members.clone()).prefer(prefer.iter().copied()));
+        let answer = tcp(&responder, BILLING, RecordType::SRV);
+        let mut found = Vec::new();
+        for record in &answer.answers {
+            let RData::SRV(srv) = &record.data else { panic!("{answer}") };
+            assert_eq!((srv.priority, srv.weight, srv.port), (1, 1, 9000));
+            found.push(srv.target.to_ascii().replace(".node.chisme.internal.", ""));
+        }
+        found.sort();
+        assert_eq!(found, expected);
+        assert_eq!(answer.additionals.len(), expected.len(), "each target's address: {answer}");
+        assert_eq!(tcp(&responder, BILLING, RecordType::A).answers.len(), expected.len());
     }
-    found[..2].sort();
-    let expected = [(1, "n1.one"), (1, "n2.two"), (2, "n3.three.example.com"), (3, "n4.two")];
-    let expected =
-        expected.map(|(priority, name)| (priority, format!("{name}.node.chisme.internal.")));
-    assert_eq!(found, expected);
-    assert_eq!(answer.additionals.len(), 5, "the address of each target: {answer}");
-    assert_eq!(
-        ips(&tcp(&responder, BILLING, RecordType::A).answers)[3],
-        IpAddr::from([10, 0, 0, 4])
-    );
+}
+
+#[test]
+fn address_in_the_own_domain_is_resolved_once() {
+    let mut members = crowd(2);
+    let services = ["alias", "billing"]
+        .map(|name| Service::new(name, 9000).address("Billing.service.chisme.internal"));
+    members.push(member("n9@host", [10, 0, 0, 9], "eu-1", services.into()));
+    let responder = responder(0, members);
+    for queried in [BILLING, "alias.service.chisme.internal."] {
+        let mut found = ips(&tcp(&responder, queried, RecordType::A).answers);
+        found.sort();
+        assert_eq!(found, [[10, 0, 0, 0], [10, 0, 0, 1]].map(IpAddr::from), "{queried}");
+    }
 }
 
 #[test]
@@ -303,7 +324,10 @@ fn broken_messages_do_no_harm() {
     }
     let responder = responder(0, cluster());
     let code = |message: &[u8]| {
-        responder.answer(message, Transport::Udp, Source::Local).map(|answer| answer[3] & 15)
+        responder
+            .answer(message, Transport::Udp, Source::Local)
+            .message
+            .map(|answer| answer[3] & 15)
     };
     assert_eq!(code(&query[..11]), None, "no header");
     assert_eq!(code(&query[..20]), Some(1), "half a query");
@@ -359,7 +383,7 @@ fn panic_costs_only_its_query() {
             let sockets = Sockets::bind(([127, 0, 0, 1], 0).into()).await.expect("a free port");
             let addr = sockets.local_addr().expect("bound");
             // It repeats the second byte, and panics if there is none.
-            sockets.serve(|message, _, _| Some(vec![message[1]])).expect("it starts");
+            sockets.serve(|message, _, _| Some(vec![message[1]]).into()).expect("it starts");
 
             let udp = UdpSocket::bind("127.0.0.1:0").await.expect("a free port");
             udp.send_to(b"a", addr).await.expect("sent");

@@ -12,6 +12,12 @@ use super::names;
 use super::query::Query;
 use crate::config::dns_domain::Domain;
 
+/// The priority of all SRV records. An answer lists only the instances that should get requests.
+const PRIORITY: u16 = 1;
+
+/// Returns the known addresses of a host name.
+pub(super) type Resolve<'a> = &'a mut dyn FnMut(&str) -> Vec<IpAddr>;
+
 /// The names below a domain.
 pub(super) struct Zone {
     /// The domain, in lower case.
@@ -56,8 +62,8 @@ impl Answer {
 pub(super) enum Record {
     /// A or AAAA.
     Address(IpAddr),
-    /// CNAME.
-    Alias(String),
+    /// CNAME, followed by the addresses of its target.
+    Alias(String, Vec<IpAddr>),
     /// SRV, with the addresses of its target.
     Srv(Target),
     /// SOA.
@@ -98,6 +104,7 @@ impl Zone {
         directory: Option<&Directory>,
         query: &Query,
         limit: usize,
+        resolve: Resolve<'_>,
     ) -> Answer {
         let name = query.name.as_str();
         if let Some(code) = query.refusal() {
@@ -113,7 +120,7 @@ impl Zone {
         for branch in &self.branches {
             if let Some(name) = before(name, &branch.domain) {
                 zone = &branch.domain;
-                records = self.find(directory, branch.has, name, query.kind, limit);
+                records = self.find(directory, branch.has, name, query.kind, limit, resolve);
                 break;
             }
         }
@@ -130,6 +137,32 @@ impl Zone {
         Answer { code, records: records.unwrap_or_default(), zone_at }
     }
 
+    /// Returns the addresses of a name in this zone, which is in lower case.
+    pub(super) fn addresses_of(
+        &self,
+        directory: &Directory,
+        name: &str,
+        limit: usize,
+        resolve: Resolve<'_>,
+    ) -> Vec<IpAddr> {
+        let mut ips = Vec::new();
+        let mut branches = self.branches.iter();
+        let Some((content, name)) =
+            branches.find_map(|branch| Some((branch.has, before(name, &branch.domain)?)))
+        else {
+            return ips;
+        };
+        let records = self.find(directory, content, name, RecordType::ANY, limit, resolve);
+        for record in records.unwrap_or_default() {
+            match record {
+                Record::Address(ip) => ips.push(ip),
+                Record::Alias(_, targets) => ips.extend(targets),
+                Record::Srv(_) | Record::Soa => {}
+            }
+        }
+        ips
+    }
+
     /// Returns the records of a name. None if there is no such name.
     fn find(
         &self,
@@ -138,6 +171,7 @@ impl Zone {
         name: &str,
         kind: RecordType,
         limit: usize,
+        resolve: Resolve<'_>,
     ) -> Option<Vec<Record>> {
         // One more than fits shows that the answer is not complete.
         let most = limit / MIN_RECORD_BYTES + 1;
@@ -150,30 +184,23 @@ impl Zone {
             Content::Addresses => Some(addresses([names::to_ip(name)?].into_iter(), kind, most)),
             Content::Services if kind == RecordType::SRV => {
                 let instances = directory.instances(name)?;
-                let targets = instances.iter().filter_map(|instance| self.target(instance));
+                let targets =
+                    instances.iter().filter_map(|instance| self.target(instance, resolve));
                 Some(targets.take(most).map(Record::Srv).collect())
             }
             Content::Services => {
-                let instances = directory.instances(name)?;
-                let has_ip = instances.iter().any(|one| one.host_name().is_none());
-                // A name with a CNAME record has no other records (RFC 1034, section 3.6.2).
-                if let Some(host) = instances.first().and_then(Instance::host_name)
-                    && !has_ip
-                {
-                    return Some(vec![Record::Alias(host.to_owned())]);
-                }
-                Some(addresses(instances.iter().flat_map(Instance::ips), kind, most))
+                Some(service_addresses(&directory.instances(name)?, kind, most, resolve))
             }
         }
     }
 
     /// Returns where to reach an instance. None if it has no port or no address.
-    fn target(&self, instance: &Instance<'_>) -> Option<Target> {
-        let Instance { member, service, priority, .. } = instance;
+    fn target(&self, instance: &Instance<'_>, resolve: Resolve<'_>) -> Option<Target> {
+        let Instance { member, service } = instance;
         if service.port == 0 {
             return None;
         }
-        let addrs = instance.ips();
+        let addrs = ips(instance, resolve);
         let name = match instance.host_name() {
             Some(host) => host.to_owned(),
             None if addrs.is_empty() => return None,
@@ -184,7 +211,48 @@ impl Zone {
         };
         let weight = service.weight;
         let port = service.port;
-        Some(Target { priority: *priority, weight, port, name, addrs })
+        Some(Target { priority: PRIORITY, weight, port, name, addrs })
+    }
+}
+
+/// Returns the address records of a service, or a CNAME if all its instances have one host name.
+fn service_addresses(
+    instances: &[Instance<'_>],
+    kind: RecordType,
+    most: usize,
+    resolve: Resolve<'_>,
+) -> Vec<Record> {
+    // A name with a CNAME record has no other records (RFC 1034, section 3.6.2).
+    let host = instances.first().and_then(Instance::host_name);
+    if let Some(host) = host
+        && instances.iter().all(|one| one.host_name() == Some(host))
+    {
+        let mut ips = resolve(host);
+        ips.retain(|ip| is_queried(*ip, kind));
+        ips.truncate(most / 2);
+        return vec![Record::Alias(host.to_owned(), ips)];
+    }
+    let mut all = instances.iter().flat_map(|instance| ips(instance, resolve)).peekable();
+    match host {
+        // The agent can resolve none of the host names, but the client's resolver may.
+        Some(host) if all.peek().is_none() => vec![Record::Alias(host.to_owned(), Vec::new())],
+        _ => addresses(all, kind, most),
+    }
+}
+
+fn ips(instance: &Instance<'_>, resolve: Resolve<'_>) -> Vec<IpAddr> {
+    match instance.host_name() {
+        Some(host) => resolve(host),
+        None => instance.ips(),
+    }
+}
+
+const fn is_queried(addr: IpAddr, kind: RecordType) -> bool {
+    match kind {
+        RecordType::A => addr.is_ipv4(),
+        RecordType::AAAA => addr.is_ipv6(),
+        RecordType::ANY => true,
+        _ => false,
     }
 }
 
@@ -193,13 +261,7 @@ fn addresses(addrs: impl Iterator<Item = IpAddr>, kind: RecordType, most: usize)
     let mut known = BTreeSet::new();
     let mut records = Vec::new();
     for addr in addrs {
-        let is_queried = match kind {
-            RecordType::A => addr.is_ipv4(),
-            RecordType::AAAA => addr.is_ipv6(),
-            RecordType::ANY => true,
-            _ => false,
-        };
-        if is_queried && known.insert(addr) {
+        if is_queried(addr, kind) && known.insert(addr) {
             records.push(Record::Address(addr));
         }
         if records.len() == most {

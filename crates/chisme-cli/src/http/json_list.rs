@@ -44,7 +44,7 @@ fn json_array(rows: impl Iterator<Item: Serialize>) -> impl Iterator<Item = Vec<
 }
 
 /// The position of a service instance in a snapshot.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct InstanceKey {
     member: u32,
     service: u32,

@@ -70,10 +70,8 @@ pub(crate) enum Timer {
     Leave,
     /// Members that have not reported their keys are asked again.
     KeyChanges,
-    /// Users hear of the new path of a member.
-    Paths,
-    /// A member with services is probed at all its addresses.
-    Reachability,
+    /// The addresses of a member are tested.
+    AddressTests,
     /// A candidacy asks for votes, or its grant ends.
     Leases,
 }
@@ -92,7 +90,7 @@ impl Timer {
     pub(crate) const fn judges_others(self) -> bool {
         matches!(
             self,
-            Self::Probe | Self::Relays | Self::Gossip | Self::Verifier | Self::Reachability
+            Self::Probe | Self::Relays | Self::Gossip | Self::Verifier | Self::AddressTests
         )
     }
 

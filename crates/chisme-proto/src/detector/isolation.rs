@@ -84,7 +84,7 @@ impl Isolation {
         if self.is_reach_known || !is_needed || cx.members.up() == 0 {
             return;
         }
-        if cx.local.is_reached {
+        if !cx.local.address_table.is_empty() {
             self.is_reach_known = true;
             return;
         }

@@ -30,6 +30,8 @@ pub struct MemberView {
     pub reachability: Reachability,
     /// Set only for the local node, if it advertises a NAT address: an address of its own host.
     pub host_ip: Option<IpAddr>,
+    /// Whether it runs on the same host as this node, so that both share a loopback interface.
+    pub is_on_this_host: bool,
     /// Whether the member is suspect while its host still answers this node: the process is busy, and may recover.
     pub is_busy: bool,
     /// Whether the member is shown as left without having announced it: a user removed it, or this node lost its name and
@@ -57,6 +59,7 @@ impl MemberView {
             endpoints,
             reachability: Reachability::Reachable,
             host_ip: None,
+            is_on_this_host: false,
             is_busy: false,
             is_forgotten: false,
             down_cause: None,

@@ -1,10 +1,12 @@
-//! The addresses of a member: those that it advertises, its validated path, and its last source address.
+//! The addresses of a member: those that it advertises, its gossip path, its last source address,
+//! and the evidence about them.
 //!
 //! A member table may have 10,000 entries, and most members have one IPv4 address, at which they answer. Then this takes
 //! 16 bytes instead of 280.
 
 use std::net::{SocketAddr, SocketAddrV4};
 
+use super::AddressTable;
 use crate::{Endpoints, Instant};
 
 /// The addresses of a member, as the member table stores them.
@@ -13,35 +15,29 @@ pub(super) enum Addresses {
     /// The member names one IPv4 address.
     Simple {
         named: SocketAddrV4,
-        /// Whether that is its path, and users know it.
+        /// Whether that is its path.
         is_path: bool,
     },
     Other(Box<AddressSet>),
 }
 
 /// The addresses of a member.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct AddressSet {
     /// Those that the member names.
     pub(super) endpoints: Endpoints,
     /// The address at which this process has answered this node last. Others do not hear of it.
     pub(super) path: Option<SocketAddr>,
-    /// The path that users know. A new one takes a moment to get there.
-    pub(super) published_path: Option<SocketAddr>,
     /// The last other address from which a datagram of this process came, and when.
     pub(super) seen: Option<(SocketAddr, Instant)>,
-    /// Whether the member has answered at its first IPv6 address, which need not be its path.
-    pub(super) is_ipv6_verified: bool,
-    /// Whether the last check of its reachability has failed.
-    pub(super) is_unreachable: bool,
+    pub(super) table: AddressTable,
 }
 
 impl AddressSet {
     /// The member names other addresses. What was known of those that it has given up does not count any more.
     pub(super) fn set_endpoints(&mut self, endpoints: Endpoints) {
         let old = std::mem::replace(&mut self.endpoints, endpoints);
-        self.published_path.take_if(|path| old.contains(*path) && !endpoints.contains(*path));
-        self.is_ipv6_verified &= old.v6 == endpoints.v6;
+        self.table.follow_move(&old, &endpoints);
     }
 }
 
@@ -62,19 +58,14 @@ impl From<AddressSet> for Addresses {
 fn simple(named: SocketAddrV4, is_path: bool) -> AddressSet {
     let named = SocketAddr::V4(named);
     let path = if is_path { Some(named) } else { None };
-    AddressSet {
-        endpoints: Endpoints::one(named),
-        path,
-        published_path: path,
-        ..AddressSet::default()
-    }
+    AddressSet { endpoints: Endpoints::one(named), path, ..AddressSet::default() }
 }
 
 impl Addresses {
     pub(super) fn all(&self) -> AddressSet {
         match self {
             Self::Simple { named, is_path } => simple(*named, *is_path),
-            Self::Other(all) => **all,
+            Self::Other(all) => AddressSet::clone(all),
         }
     }
 
@@ -93,10 +84,17 @@ impl Addresses {
         }
     }
 
-    pub(super) fn published_path(&self) -> Option<SocketAddr> {
+    pub(super) fn seen(&self) -> Option<(SocketAddr, Instant)> {
         match self {
-            Self::Simple { .. } => self.path(),
-            Self::Other(all) => all.published_path,
+            Self::Simple { .. } => None,
+            Self::Other(all) => all.seen,
+        }
+    }
+
+    pub(super) fn table(&self) -> &AddressTable {
+        match self {
+            Self::Simple { .. } => AddressTable::EMPTY,
+            Self::Other(all) => &all.table,
         }
     }
 }
@@ -111,19 +109,15 @@ mod tests {
         let other: SocketAddr = "10.0.0.2:4747".parse().expect("valid");
         let mut both = Endpoints::one(v4);
         both.add("[2001:db8::1]:4747".parse().expect("valid"));
+        let mut answered = AddressTable::default();
+        answered.note_answer(v4, Instant::from_nanos(7));
         let mut simple = 0;
         for endpoints in [Endpoints::default(), Endpoints::one(v4), both] {
             for path in [None, Some(v4), Some(other)] {
-                for published_path in [None, Some(v4)] {
+                for table in [AddressTable::default(), answered.clone()] {
                     for seen in [None, Some((other, Instant::from_nanos(7)))] {
-                        let all = AddressSet {
-                            endpoints,
-                            path,
-                            published_path,
-                            seen,
-                            ..AddressSet::default()
-                        };
-                        let stored = Addresses::from(all);
+                        let all = AddressSet { endpoints, path, seen, table: table.clone() };
+                        let stored = Addresses::from(all.clone());
                         simple += usize::from(matches!(stored, Addresses::Simple { .. }));
                         assert_eq!(stored.all(), all);
                         assert_eq!((stored.endpoints(), stored.path()), (endpoints, path));

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use super::AddressTable;
 use super::addresses::{AddressSet, Addresses};
 use crate::types::{Flags, Id, Index, NameHash, ShortId, Status};
 use crate::wire::{Origin, Published, Update};
@@ -152,14 +153,14 @@ impl Entry {
         self.addresses.path()
     }
 
-    /// Returns the path that users know. A new one takes a moment to get there.
-    pub(super) fn published_path(&self) -> Option<SocketAddr> {
-        self.addresses.published_path()
+    /// Returns which addresses of the member answer this node.
+    pub(crate) fn address_table(&self) -> &AddressTable {
+        self.addresses.table()
     }
 
     /// Returns the last other address from which a datagram of this process came, and when.
     pub(crate) fn seen(&self) -> Option<(SocketAddr, Instant)> {
-        self.addresses.all().seen
+        self.addresses.seen()
     }
 
     pub(super) fn change_addresses(&mut self, change: impl FnOnce(&mut AddressSet)) {
@@ -206,68 +207,40 @@ impl Entry {
 
     /// Returns the endpoints of the member in the order in which it answers this node.
     pub(crate) fn reachable(&self) -> Endpoints {
-        self.path().map_or(self.endpoints(), |path| self.named_on(path))
-    }
-
-    /// Returns the endpoints for users, so that the first ones answer: the services of the member are offered there.
-    pub(super) fn offered_on(&self, path: Option<SocketAddr>) -> Endpoints {
         let mut endpoints = self.endpoints();
-        let Some(path) = path else { return endpoints };
-        if !self.has_services() {
-            return self.named_on(path);
-        }
-        endpoints.put_first(path);
-        if !self.addresses.all().is_ipv6_verified
-            && path.is_ipv4()
-            && let Some(unverified) = endpoints.v6.take()
-        {
-            endpoints.add_last(unverified.into());
-        }
-        endpoints
-    }
-
-    /// Returns the endpoints that the member names, with `path` first if it is one of them.
-    fn named_on(&self, path: SocketAddr) -> Endpoints {
-        let mut endpoints = self.endpoints();
-        if endpoints.contains(path) {
+        if let Some(path) = self.named_path() {
             endpoints.put_first(path);
         }
         endpoints
+    }
+
+    /// Returns the endpoints for users. The member's services are offered at the first ones.
+    pub(super) fn offered(&self) -> Endpoints {
+        if self.has_services() {
+            self.address_table().offered(&self.endpoints())
+        } else {
+            self.address_table().listed(&self.endpoints())
+        }
     }
 
     pub(crate) fn has_services(&self) -> bool {
         self.record.as_ref().is_some_and(|known| !known.record.services.is_empty())
     }
 
-    /// Returns whether the last check of its reachability has failed.
-    pub(crate) fn is_unreachable(&self) -> bool {
-        self.addresses.all().is_unreachable
+    /// Returns whether the member may be at more than one address.
+    pub(crate) fn has_several_addresses(&self) -> bool {
+        self.endpoints().all().count() > 1 || self.path() != self.named_path()
     }
 
-    /// Returns whether a probe could change where the services of a member with several addresses are offered.
-    pub(crate) fn has_unverified_address(&self) -> bool {
-        let all = self.addresses.all();
-        match all.path {
-            None => all.endpoints.all().count() > 1,
-            Some(path) => path.is_ipv4() && all.endpoints.v6.is_some() && !all.is_ipv6_verified,
-        }
+    pub(crate) fn is_unreachable(&self) -> bool {
+        self.reachability() == Reachability::Unreachable
     }
 
     pub(crate) fn reachability(&self) -> Reachability {
-        self.reachability_on(self.published_path())
-    }
-
-    pub(super) fn reachability_on(&self, path: Option<SocketAddr>) -> Reachability {
         if !self.has_services() {
             return Reachability::Reachable;
         }
-        if self.is_unreachable() {
-            return Reachability::Unreachable;
-        }
-        if path.is_none() && self.endpoints().all().count() > 1 {
-            return Reachability::Unverified;
-        }
-        Reachability::Reachable
+        self.address_table().reachability(&self.endpoints())
     }
 
     pub(crate) fn origin(&self) -> Origin {

@@ -79,7 +79,8 @@ fn changes(old: &MemberView, new: &MemberView) -> Vec<Change> {
     let mut changes = Vec::new();
     let is_verified_otherwise =
         old.reachability != new.reachability && !is_unreachable(old) && !is_unreachable(new);
-    if old.endpoints != new.endpoints || is_verified_otherwise {
+    let has_moved = old.endpoints != new.endpoints || old.is_on_this_host != new.is_on_this_host;
+    if has_moved || is_verified_otherwise {
         changes.push(Change::Addresses);
     }
     changes.extend(Change::of_knowledge(old.is_record_known, new.is_record_known));

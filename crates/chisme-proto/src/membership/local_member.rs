@@ -2,9 +2,9 @@
 
 use std::net::SocketAddr;
 
-use super::Entry;
 use super::clock::Clock;
 use super::local_health::LocalHealth;
+use super::{AddressTable, Entry};
 use crate::types::{Flags, Incarnation, NameHash, Progress, ShortId, Status, is_usable};
 use crate::wire::envelope::{MAX_BODY, MAX_DATAGRAM};
 use crate::wire::{Origin, SECTION_HEADER_LEN, Sender, Update};
@@ -33,8 +33,8 @@ pub(crate) struct LocalMember {
     pub(crate) witnessed: Endpoints,
     /// The last address at which a peer has seen this node.
     pub(crate) observed: Option<SocketAddr>,
-    /// Whether a peer reaches this node at the address that it was told to advertise.
-    pub(crate) is_reached: bool,
+    /// The advertised addresses at which peers have reached this node.
+    pub(crate) address_table: AddressTable,
     pub(crate) started: Instant,
     /// What this node has published, as others may know it.
     pub(crate) progress: Progress,
@@ -60,7 +60,7 @@ impl LocalMember {
             endpoints,
             witnessed: Endpoints::default(),
             observed: None,
-            is_reached: false,
+            address_table: AddressTable::default(),
             started: now,
             progress: Progress::default(),
             state: NodeState::Joining,

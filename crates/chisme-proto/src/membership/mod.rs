@@ -3,6 +3,7 @@
 //! | file | subject |
 //! |---|---|
 //! | `table`, `entry` | the member table, and one member in it; `hash_order` and `addresses` store them compactly |
+//! | `address_table` | which addresses of a member answer, and where its services are offered |
 //! | `admission` | which updates may change the table |
 //! | `events` | membership events for the application |
 //! | `records`, `awaited` | records and their memory, and the members that wait for theirs |
@@ -12,6 +13,7 @@
 //! | `local_member`, `local_health`, `clock` | this node, whether a fault is on its own side, and its time of day |
 //! | `peer` | the sender of a datagram |
 
+mod address_table;
 mod addresses;
 pub(crate) mod admission;
 mod awaited;
@@ -30,6 +32,7 @@ mod table;
 mod tests;
 mod tombstones;
 
+pub(crate) use address_table::AddressTable;
 pub(crate) use awaited::RECORD_TIMEOUT;
 pub(crate) use churn::Churn;
 pub(crate) use entry::Entry;

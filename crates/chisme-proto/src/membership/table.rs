@@ -4,7 +4,7 @@
 //! `types::status`, keeps the digests and the published view (`events`), and says what has changed.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use rand::RngExt;
@@ -91,6 +91,8 @@ pub(crate) struct Members {
     /// How often a member was found down or left.
     pub(super) tombstone_clock: u64,
     pub(super) awaited: Awaited,
+    /// The addresses of this node's host.
+    host_addresses: Vec<IpAddr>,
     /// The memory of the records of members that are up, and of the other records, in bytes.
     pub(super) up_record_memory: usize,
     pub(super) departed_record_memory: usize,
@@ -420,51 +422,47 @@ impl Members {
         }
     }
 
-    /// A member answers at `path`. Returns whether users have to be told, now or later: they would see its endpoints in another
-    /// order, or this is not the first address that the member names, so that it may soon answer at a better one.
-    pub(crate) fn set_path(&mut self, id: &Id, path: SocketAddr) -> bool {
-        let Some(entry) = self.exactly(id) else { return false };
-        if entry.path() == Some(path) {
-            return false;
+    /// Gossip to a member goes to `path` from now on.
+    pub(crate) fn set_path(&mut self, id: &Id, path: SocketAddr) {
+        if self.exactly(id).is_some_and(|entry| entry.path() != Some(path)) {
+            self.change_addresses(id, |all| all.path = Some(path));
         }
-        let changes_view = entry.offered_on(Some(path)) != entry.offered_on(entry.published_path())
-            || entry.reachability_on(Some(path)) != entry.reachability();
-        let better_may_follow = entry.endpoints().rank(path) > 0;
-        self.change_addresses(id, |all| {
-            all.path = Some(path);
-            if !changes_view {
-                // Users see the same, also if the member names its addresses in another order later.
-                all.published_path = Some(path);
-            }
-        });
-        changes_view || better_may_follow
-    }
-
-    /// Users may know the path of a member now. Returns what they are told.
-    pub(crate) fn publish_path(&mut self, id: &Id) -> Vec<Event> {
-        self.publish_addresses(id, |all| all.published_path = all.path)
     }
 
     /// A member has answered at this address. Returns what users are told.
-    pub(crate) fn verify_address(&mut self, id: &Id, addr: SocketAddr) -> Vec<Event> {
-        let first = self.exactly(id).and_then(|entry| entry.endpoints().of_family(addr));
-        if addr.is_ipv4() || first != Some(addr) {
-            return Vec::new();
-        }
-        self.publish_addresses(id, |all| all.is_ipv6_verified = true)
+    pub(crate) fn confirm_address(
+        &mut self,
+        id: &Id,
+        addr: SocketAddr,
+        now: Instant,
+    ) -> Vec<Event> {
+        self.publish_addresses(id, |all| all.table.note_answer(addr, now))
     }
 
-    /// A member has answered this node directly. Returns what users are told.
-    pub(crate) fn set_reachable(&mut self, id: &Id) -> Vec<Event> {
-        if !self.exactly(id).is_some_and(Entry::is_unreachable) {
-            return Vec::new();
-        }
-        self.publish_addresses(id, |all| all.is_unreachable = false)
+    /// These addresses of a member have failed a test. Returns what users are told.
+    pub(crate) fn fail_addresses(
+        &mut self,
+        id: &Id,
+        addrs: &[SocketAddr],
+        now: Instant,
+    ) -> Vec<Event> {
+        self.publish_addresses(id, |all| {
+            for &addr in addrs {
+                all.table.note_failure(addr, now);
+            }
+        })
     }
 
-    /// A member has answered at none of its addresses. Returns what users are told.
-    pub(crate) fn set_unreachable(&mut self, id: &Id) -> Vec<Event> {
-        self.publish_addresses(id, |all| all.is_unreachable = true)
+    /// This host has these addresses. Returns what users are told of the members on it.
+    pub(crate) fn set_host_addresses(&mut self, ips: &[IpAddr]) -> Vec<Event> {
+        let up = self.iter().filter(|entry| entry.is_up());
+        let old_views: Vec<_> = up.map(|entry| (entry.id().index, self.view(entry))).collect();
+        self.host_addresses = ips.to_vec();
+        let mut events = Vec::new();
+        for (index, old_view) in old_views {
+            events.extend(self.publish(index, old_view));
+        }
+        events
     }
 
     /// Changes the addresses of a member, and returns what users are told of it.
@@ -576,17 +574,19 @@ impl Members {
             None => Record::nothing(),
         };
         let down_cause = if state == MemberState::Down { self.cause(entry).cloned() } else { None };
+        let endpoints = entry.offered();
         Some(MemberView {
             name: entry.name.clone(),
             state,
             session: entry.session,
-            endpoints: entry.offered_on(entry.published_path()),
+            endpoints,
             reachability: if state.is_up() {
                 entry.reachability()
             } else {
                 Reachability::default()
             },
             host_ip: None,
+            is_on_this_host: !entry.is_unreachable() && self.is_on_this_host(&endpoints),
             is_busy: entry.is_busy,
             is_forgotten: state == MemberState::Left && entry.status.is_forgotten,
             down_cause,
@@ -595,6 +595,11 @@ impl Members {
             is_record_known: entry.record_state == RecordState::Known,
             is_local: false,
         })
+    }
+
+    fn is_on_this_host(&self, endpoints: &Endpoints) -> bool {
+        let Some(first) = endpoints.iter().next() else { return false };
+        first.ip().is_loopback() || self.host_addresses.contains(&first.ip())
     }
 
     /// The kernel of a suspect answers. Returns the event if that is new.

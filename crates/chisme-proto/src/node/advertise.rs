@@ -14,18 +14,20 @@ impl Node {
         self.local.observed = Some(addr);
         if !self.config.endpoint_is_guess {
             if self.local.endpoints.of_family(addr) == Some(addr) {
-                self.local.is_reached = true;
+                self.local.address_table.note_answer(addr, self.now);
             }
             return;
         }
         if self.local.endpoints.contains(addr) {
-            self.local.is_reached = true;
+            self.local.address_table.note_answer(addr, self.now);
         }
         let is_on_host = self.config.addresses.contains(&addr.ip());
         let may_be_on_host = is_on_host || self.config.addresses.is_empty();
         if may_be_on_host && self.local.is_better(addr) {
             self.local.endpoints.set(addr);
-            self.local.is_reached |= is_on_host;
+            if is_on_host {
+                self.local.address_table.note_answer(addr, self.now);
+            }
             if !addr.ip().is_loopback() {
                 self.local.endpoints.drop_loopback();
             }
@@ -57,6 +59,8 @@ impl Node {
         if self.config.addresses.iter().any(|ip| !all.contains(ip)) {
             self.run(|components, cx| components.lifelines.reopen(cx));
         }
+        let events = self.members.set_host_addresses(&all);
+        self.publish(events);
         self.config.addresses = all;
         let mut has_lost_one = false;
         for first in self.local.endpoints.iter() {

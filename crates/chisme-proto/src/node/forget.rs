@@ -31,7 +31,7 @@ impl Node {
         let hash = entry.hash();
         self.members.remove(id.index);
         self.components.verifier.forget(id.index);
-        self.components.reachability.end(id.index);
+        self.components.address_tests.end(id.index);
         self.components.security.windows.forget(hash);
         self.counters.tombstones_forgotten += 1;
     }

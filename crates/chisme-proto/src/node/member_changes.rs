@@ -6,9 +6,10 @@ use super::{Components, Node};
 use crate::context::{Context, Spread};
 use crate::join::reconnect;
 use crate::membership::{Details, StatusChange};
+use crate::path::candidates::Socket;
 use crate::types::{Id, Incarnation, Status};
 use crate::wire::Update;
-use crate::{DownCause, Endpoints, Event, MemberState, Output, Reachability};
+use crate::{DownCause, Endpoints, Event, MemberState, Output};
 
 impl Node {
     /// Applies an update that admission has accepted. `reporter` is the member that has sent it,
@@ -83,7 +84,9 @@ impl Node {
     /// A member has answered a probe of this node, so no other member can have invented it.
     pub(super) fn member_answered(&mut self, id: &Id) {
         self.members.note_answer(id);
-        self.answered_directly(id);
+        if let Some(probed) = self.members.exactly(id).and_then(|one| self.local.address_of(one)) {
+            self.answered_at(id, probed, Socket::Main);
+        }
         self.note_answer();
     }
 
@@ -110,34 +113,24 @@ impl Node {
 
     /// A member answers at `path`. Sends what has waited for that.
     pub(super) fn set_path(&mut self, id: Id, path: SocketAddr) {
+        self.use_path(id, path);
+        self.answered_at(&id, path, Socket::Main);
+    }
+
+    /// Sends gossip for a member to `path` from now on. That is no evidence for its services.
+    pub(super) fn use_path(&mut self, id: Id, path: SocketAddr) {
         let old_path = self.members.at(id.index).and_then(|entry| entry.path());
-        let may_not_last = self.members.set_path(&id, path);
-        if may_not_last {
-            let is_first = old_path.is_none();
-            let waits = self.run(|components, cx| components.paths.publish_later(id, is_first, cx));
-            if !waits {
-                self.publish_path(&id);
-            }
-        }
-        // An address that works beats a guess. One that the member does not name may be a virtual address, so it waits.
-        if let Some(entry) = self.members.exactly(&id)
-            && entry.reachability() != Reachability::Reachable
-            && (entry.is_unreachable() || entry.named_path().is_some())
-        {
-            self.publish_path(&id);
-        }
+        self.members.set_path(&id, path);
         if old_path != Some(path) {
             self.run(|components, cx| components.lifelines.path_found(&id, cx));
+            // The member may also answer at an address that it prefers.
+            if self.members.exactly(&id).is_some_and(|entry| entry.endpoints().rank(path) > 0) {
+                self.run(|components, cx| components.address_tests.start_now(id, cx));
+            }
         }
         for bytes in self.components.paths.take_held(&id, self.now) {
             self.output(Output::Transmit { to: path, bytes, probe: None });
         }
-    }
-
-    /// Tells users at which address a member answers.
-    pub(super) fn publish_path(&mut self, id: &Id) {
-        let events = self.members.publish_path(id);
-        self.publish(events);
     }
 }
 

@@ -69,12 +69,7 @@ impl Node {
             // The state follows after this input.
             Timer::FormerPeers => {}
             Timer::Leave => self.run(|components, cx| components.leave.due(cx)),
-            Timer::Paths => {
-                while let Some(member) = self.run(|components, cx| components.paths.due(cx)) {
-                    self.publish_path(&member);
-                }
-            }
-            Timer::Reachability => self.check_reachability(),
+            Timer::AddressTests => self.run_address_tests(),
             Timer::Leases => self.run(|components, cx| components.leases.due(cx)),
             Timer::Lifelines => self.run(|components, cx| components.lifelines.due(cx)),
             Timer::KeyChanges => {

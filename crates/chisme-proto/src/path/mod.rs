@@ -1,6 +1,8 @@
-//! Network paths to members, in three independent components. `validation` finds the address at which a member answers,
-//! `reachability` schedules that check for members with services, and `mtu` finds the largest datagram that arrives.
+//! How datagrams reach a member. `validation` finds the address at which a member answers,
+//! `address_tests` tests where its services can be reached, and `mtu` finds the largest datagram
+//! that arrives. The first two take their addresses from `candidates`.
 
+pub(crate) mod address_tests;
+pub(crate) mod candidates;
 pub(crate) mod mtu;
-pub(crate) mod reachability;
 pub(crate) mod validation;

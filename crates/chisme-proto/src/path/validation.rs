@@ -4,7 +4,7 @@
 //! the answer comes from (RFC 9000, section 8.2). An address that has not answered gets only such probes and
 //! the small datagrams of the failure detector, within one rate limit. So no member can make the others flood a victim.
 //!
-//! There are five occasions to probe. `reachability` checks a member ([`probe_all`](Paths::probe_all)).
+//! There are five occasions to probe. `address_tests` tests a member ([`test`](Paths::test)).
 //! The path is unknown ([`search`](Paths::search)), or a probe got no answer there
 //! ([`probe_other_addresses`](Paths::probe_other_addresses)). Datagrams come from another address ([`check_source`](Paths::check_source)).
 //! Or an address may work again that the member names before its path ([`try_better`](Paths::try_better)).
@@ -15,9 +15,10 @@ use std::time::Duration;
 
 use rand::RngExt;
 
-use crate::context::{Context, Timer};
+use super::candidates::{Socket, addresses};
+use crate::context::{Action, Carrier, Context};
 use crate::limit::{OncePer, Rate, RateLimiter};
-use crate::membership::{Entry, Peer};
+use crate::membership::Peer;
 use crate::types::{Id, Index};
 use crate::wire::{Body, Echo, Token};
 use crate::{Instant, Session, Usage};
@@ -47,17 +48,9 @@ const PATH_SILENCE_THRESHOLD: Duration = Duration::from_millis(100);
 /// How often a member is asked because its datagrams come from another address than its path.
 const SOURCE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How long a source address counts at which a member has not answered.
-const SOURCE_LIFETIME: Duration = Duration::from_secs(60);
-
 /// How often a member is asked at an address that it names before its present path. NATs remember an idle flow for two minutes
 /// or three, and a flow to a place where the member is no more must end.
 const BETTER_PATH_INTERVAL: Duration = Duration::from_secs(200);
-
-/// Before users hear of a new path, the member is asked so many times at the addresses that it names before that one.
-/// Otherwise each lost datagram could change what users see.
-const PROBES_BEFORE_PUBLISHING: u8 = 5;
-const PENDING_PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The probes to members, and what waits for their answers.
 #[derive(Debug)]
@@ -68,16 +61,6 @@ pub(crate) struct Paths {
     checked_source: OncePer<Index>,
     tried_better: OncePer<Index>,
     unvalidated: RateLimiter,
-    /// The members with a new path that users do not know yet. The one that is due first comes first.
-    pending: VecDeque<PendingPath>,
-}
-
-/// A new path that may not last.
-#[derive(Debug)]
-struct PendingPath {
-    member: Id,
-    at: Instant,
-    tries: u8,
 }
 
 /// A probe to one address.
@@ -87,8 +70,9 @@ struct PathProbe {
     member: Index,
     session: Session,
     addr: SocketAddr,
+    socket: Socket,
     at: Instant,
-    /// Whether the member has answered at a better address since then.
+    /// Whether an answer leaves the path as it is, mostly because a better address has answered.
     is_outranked: bool,
 }
 
@@ -97,7 +81,8 @@ struct PathProbe {
 pub(crate) struct ProvedAddress {
     pub(crate) member: Id,
     pub(crate) addr: SocketAddr,
-    /// False if the member has just answered at a better address.
+    pub(crate) socket: Socket,
+    /// Whether gossip goes there from now on.
     pub(crate) is_path: bool,
 }
 
@@ -130,17 +115,15 @@ impl Paths {
                 UNVALIDATED_RATE,
                 now,
             ),
-            pending: VecDeque::new(),
         }
     }
 
-    pub(crate) fn usage(&self) -> [Usage; 6] {
+    pub(crate) fn usage(&self) -> [Usage; 5] {
         [
             Usage::new("paths_asked", self.probes.len(), MAX_PROBES),
             Usage::new("paths_searched", self.searches.len(), MAX_SEARCHES),
             self.checked_source.usage("sources_checked"),
             self.tried_better.usage("better_paths_tried"),
-            Usage::new("paths_untold", self.pending.len(), MAX_PROBES),
             self.unvalidated.usage("hosts_asked"),
         ]
     }
@@ -221,10 +204,21 @@ impl Paths {
         }
     }
 
-    /// Asks a member at all its addresses.
-    pub(crate) fn probe_all(&mut self, to: &Id, cx: &mut Context<'_>) {
+    /// Sends one round of an address test. An answer may improve the path, but not worsen it.
+    pub(crate) fn test(
+        &mut self,
+        to: &Id,
+        probes: Vec<(SocketAddr, Socket)>,
+        cx: &mut Context<'_>,
+    ) {
         let Some(entry) = cx.members.at(to.index) else { return };
-        self.send_echos(to, addresses(entry, cx), cx);
+        let named = entry.endpoints();
+        for (addr, socket) in probes {
+            let is_worse = entry.path().is_some_and(|path| named.rank(addr) > named.rank(path));
+            if let Some(probe) = self.send_echo(to, addr, socket, cx) {
+                probe.is_outranked = is_worse || socket == Socket::New;
+            }
+        }
     }
 
     /// A datagram of a member came from another address than its path. The path may be broken, or somebody may have
@@ -262,61 +256,14 @@ impl Paths {
         Some(now.saturating_since(probe.at))
     }
 
-    /// Users hear of the new path of a member, unless it answers at a better address in the next seconds. Returns false if
-    /// there is no room to wait for that.
-    ///
-    /// Users hear of the first path of a member after one try, because until then they know only what the member names.
-    pub(crate) fn publish_later(
-        &mut self,
-        member: Id,
-        is_first: bool,
-        cx: &mut Context<'_>,
-    ) -> bool {
-        if self.pending.iter().any(|known| known.member == member) {
-            return true;
-        }
-        self.pending.retain(|known| known.member.index != member.index);
-        if self.pending.len() >= MAX_PROBES {
-            return false;
-        }
-        let tries = if is_first { PROBES_BEFORE_PUBLISHING - 1 } else { 0 };
-        self.pending.push_front(PendingPath { member, at: cx.now, tries });
-        cx.timers.set_earlier(Timer::Paths, cx.now);
-        true
-    }
-
-    /// Asks members with a new path at their better addresses once more. Returns a member that has not answered there: users
-    /// hear of its path now. Others may be due, too, so call this again until it returns none.
-    pub(crate) fn due(&mut self, cx: &mut Context<'_>) -> Option<Id> {
-        while let Some(next) = self.pending.pop_front() {
-            if next.at > cx.now {
-                cx.timers.set(Timer::Paths, next.at);
-                self.pending.push_front(next);
-                return None;
-            }
-            if next.tries == PROBES_BEFORE_PUBLISHING {
-                return Some(next.member);
-            }
-            self.probe_better(&next.member, cx);
-            let at = cx.now + PENDING_PROBE_INTERVAL;
-            self.pending.push_back(PendingPath { at, tries: next.tries + 1, ..next });
-        }
-        None
-    }
-
     /// Asks a member at the addresses that it names before its path, from time to time. They may work again.
     pub(crate) fn try_better(&mut self, to: &Id, cx: &mut Context<'_>) {
         let Some(entry) = cx.members.at(to.index) else { return };
         let Some(path) = entry.path() else { return };
-        if entry.endpoints().rank(path) > 0 && self.tried_better.allow(to.index, cx.now) {
-            self.probe_better(to, cx);
-        }
-    }
-
-    fn probe_better(&mut self, to: &Id, cx: &mut Context<'_>) {
-        let Some(entry) = cx.members.at(to.index) else { return };
-        let Some(path) = entry.path() else { return };
         let rank = entry.endpoints().rank(path);
+        if rank == 0 || !self.tried_better.allow(to.index, cx.now) {
+            return;
+        }
         let mut better = addresses(entry, cx);
         better.retain(|addr| entry.endpoints().rank(*addr) < rank);
         self.send_echos(to, better, cx);
@@ -336,35 +283,51 @@ impl Paths {
 
     /// Asks a member at these addresses.
     fn send_echos(&mut self, to: &Id, addrs: Vec<SocketAddr>, cx: &mut Context<'_>) {
-        let Some(entry) = cx.members.at(to.index) else { return };
-        let to_exceed = entry.status.incarnation_to_exceed();
+        for addr in addrs {
+            self.send_echo(to, addr, Socket::Main, cx);
+        }
+    }
+
+    /// Returns the probe, unless a limit forbids it.
+    fn send_echo(
+        &mut self,
+        to: &Id,
+        addr: SocketAddr,
+        socket: Socket,
+        cx: &mut Context<'_>,
+    ) -> Option<&mut PathProbe> {
+        let entry = cx.members.at(to.index)?;
         while let Some(oldest) = self.probes.front()
             && cx.now.saturating_since(oldest.at) >= PATH_PROBE_TIMEOUT
         {
             self.probes.pop_front();
         }
-        for addr in addrs {
-            if !cx.allows(addr) {
-                continue;
-            }
-            if entry.path() != Some(addr) && !self.allow_unvalidated(addr, cx.now) {
-                continue;
-            }
-            if self.probes.len() >= MAX_PROBES {
-                self.probes.pop_front();
-            }
-            let token = Token(cx.rng.random());
-            self.probes.push_back(PathProbe {
-                token,
-                member: to.index,
-                session: to.session,
-                addr,
-                at: cx.now,
-                is_outranked: false,
-            });
-            let echo = Echo { token, to: Some(addr), to_exceed };
-            cx.send(addr, to.session, Body::Echo(echo));
+        if !cx.allows(addr) {
+            return None;
         }
+        if entry.path() != Some(addr) && !self.allow_unvalidated(addr, cx.now) {
+            return None;
+        }
+        if self.probes.len() >= MAX_PROBES {
+            self.probes.pop_front();
+        }
+        let token = Token(cx.rng.random());
+        let echo = Echo { token, to: Some(addr), to_exceed: entry.status.incarnation_to_exceed() };
+        let by = match socket {
+            Socket::Main => Carrier::Datagram,
+            Socket::New => Carrier::NewSocket,
+        };
+        cx.act(Action::Send { to: addr, session: to.session, body: Body::Echo(echo), by });
+        self.probes.push_back(PathProbe {
+            token,
+            member: to.index,
+            session: to.session,
+            addr,
+            socket,
+            at: cx.now,
+            is_outranked: false,
+        });
+        self.probes.back_mut()
     }
 
     /// A process has answered an Echo. Returns the member and the address that are proved by it.
@@ -377,7 +340,7 @@ impl Paths {
         let mut probes = self.probes.iter();
         let place =
             probes.position(|probe| probe.token == token && probe.session == peer.session)?;
-        let PathProbe { member, addr, is_outranked, .. } = self.probes.remove(place)?;
+        let PathProbe { member, addr, socket, is_outranked, .. } = self.probes.remove(place)?;
         // Another process may have the name by now.
         let entry = cx.members.in_session(peer.hash, peer.session)?;
         if entry.id().index != member {
@@ -386,27 +349,10 @@ impl Paths {
         let rank = entry.endpoints().rank(addr);
         for other in &mut self.probes {
             // A later answer from the same address may refute a suspicion.
-            if other.member == member && other.addr != addr {
+            if !is_outranked && other.member == member && other.addr != addr {
                 other.is_outranked |= entry.endpoints().rank(other.addr) >= rank;
             }
         }
-        Some(ProvedAddress { member: entry.id(), addr, is_path: !is_outranked })
+        Some(ProvedAddress { member: entry.id(), addr, socket, is_path: !is_outranked })
     }
-}
-
-/// Returns all addresses at which a member may be: those that it names, where it has answered, and where it was seen.
-fn addresses(entry: &Entry, cx: &Context<'_>) -> Vec<SocketAddr> {
-    let mut all = cx.local.candidates(&entry.endpoints());
-    if let Some(path) = entry.path()
-        && !all.contains(&path)
-    {
-        all.push(path);
-    }
-    if let Some((source, at)) = entry.seen()
-        && cx.now.saturating_since(at) < SOURCE_LIFETIME
-        && !all.contains(&source)
-    {
-        all.push(source);
-    }
-    all
 }

@@ -12,7 +12,8 @@ numbered! {
         /// The member has answered there, or it has only this address and no probe has failed.
         #[default]
         Reachable = 0 "reachable",
-        /// The member has several addresses, and none has answered yet. The offered one is a guess.
+        /// The member has several addresses, and none has answered yet. The offered one is a guess,
+        /// but the member is not in doubt.
         Unverified = 1 "unverified",
         /// The member is up, but answers this node at none of its addresses.
         Unreachable = 2 "unreachable",

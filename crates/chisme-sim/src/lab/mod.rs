@@ -14,6 +14,8 @@ mod expect;
 mod live;
 pub mod outcome;
 mod run;
+#[cfg(test)]
+mod service_address_tests;
 mod shrink;
 mod summary;
 mod swarm;

@@ -60,6 +60,8 @@ pub(crate) use process_log::label;
 pub use process_log::{ProcessLog, describe};
 use queue::Queue;
 use routing::EphemeralPorts;
+#[cfg(test)]
+pub(crate) use topology::Route;
 pub(crate) use topology::{Barrier, NatSettings, SubnetSettings, Topology};
 use view::SharedRegistry;
 pub(crate) use view::{SeenMember, View, change};

@@ -82,6 +82,7 @@ pub struct Builder {
     pub(super) forget_after: Option<Duration>,
     pub(super) record_retention: Option<Duration>,
     pub(super) max_record_memory: Option<usize>,
+    pub(super) prefer: Vec<String>,
     pub(super) lifelines: bool,
     pub(super) had_peers: bool,
     pub(super) require_seeds: bool,
@@ -127,6 +128,7 @@ impl Builder {
             forget_after: None,
             record_retention: None,
             max_record_memory: None,
+            prefer: Vec::new(),
             lifelines: true,
             had_peers: false,
             require_seeds: false,
@@ -246,6 +248,17 @@ impl Builder {
     /// member.
     pub const fn record_retention(mut self, time: Duration) -> Self {
         self.record_retention = Some(time);
+        self
+    }
+
+    /// Narrows [`Cluster::instances`](crate::Cluster::instances) to the nearest instances that
+    /// work. `keys` are member tags, nearest first, such as `["zone"]` or `["node", "zone",
+    /// "region"]`. A member is near if it has the same value as this node. The key `node` also
+    /// matches the same host.
+    ///
+    /// Default: no preference, because a single instance may get all the load of its zone.
+    pub fn prefer(mut self, keys: impl IntoIterator<Item: Into<String>>) -> Self {
+        self.prefer = keys.into_iter().map(Into::into).collect();
         self
     }
 

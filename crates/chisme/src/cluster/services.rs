@@ -11,14 +11,18 @@ use rand::seq::SliceRandom;
 use super::list_watch::{ListWatch, Update};
 use crate::view::latest;
 use crate::view::published::Published;
-use crate::{Cluster, Instance};
+use crate::view::select::Preference;
+use crate::{Cluster, Instance, Snapshot};
 
 /// Service discovery. When a member goes down or leaves, its services disappear too.
 impl Cluster {
-    /// Returns the running instances of a service, without blocking.
+    /// Returns the instances of a service that should get requests, without blocking. The name is
+    /// case-insensitive.
     ///
-    /// The local instance comes first, then the others in random order. Instances [in
-    /// doubt](Instance::is_in_doubt) (suspect, or not known to be reachable) come last.
+    /// That is the [best group](crate::select::best) of the running instances: it leaves out those
+    /// that are suspected or unreachable, and applies the node's
+    /// [preference](crate::Builder::prefer). The local instance comes first, then the others in
+    /// random order.
     ///
     /// ```no_run
     /// # fn run(cluster: &chisme::Cluster) {
@@ -32,26 +36,37 @@ impl Cluster {
         in_random_order(instances, &mut *self.channels().clock.context.rng())
     }
 
+    /// Returns every running instance of a service, without blocking. Use it to assign keys with
+    /// [`select::owner`](crate::select::owner), and to call all instances.
+    pub fn running_instances(&self, service: &str) -> Vec<Instance> {
+        self.snapshot().running_instances(service)
+    }
+
     /// Returns all registered services in the cluster, in any status. Does not block.
     pub fn services(&self) -> BTreeMap<String, Vec<Instance>> {
         self.snapshot().services()
     }
 
-    /// Watches the running instances of a service. [`ServiceWatch::next`] returns whole lists, and
-    /// [`ServiceWatch::next_changes`] only what has changed.
+    /// Watches the [`instances`](Self::instances) that should get requests. [`ServiceWatch::next`]
+    /// returns whole lists, and [`ServiceWatch::next_changes`] only what has changed.
     pub fn watch(&self, service: &str) -> ServiceWatch {
-        ServiceWatch::new(self.channels().snapshots.clone(), service)
+        ServiceWatch::new(self.channels().snapshots.clone(), service, Snapshot::instances)
+    }
+
+    /// Like [`watch`](Self::watch), for the [`running_instances`](Self::running_instances).
+    pub fn watch_running(&self, service: &str) -> ServiceWatch {
+        ServiceWatch::new(self.channels().snapshots.clone(), service, Snapshot::running_instances)
     }
 }
 
-/// Shuffles the instances. That of this node still comes first, and those in doubt last.
+/// Shuffles the instances. That of this node still comes first.
 fn in_random_order(mut instances: Vec<Instance>, rng: &mut impl Rng) -> Vec<Instance> {
     instances.shuffle(rng);
-    instances.sort_by_key(|one| (!one.member.is_local, one.is_in_doubt()));
+    instances.sort_by_key(|one| !one.member.is_local);
     instances
 }
 
-/// A change to the running instances of a service. A process restart removes the old instance and
+/// A change to the watched instances of a service. A process restart removes the old instance and
 /// adds a new one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ServiceChange {
@@ -60,44 +75,56 @@ pub enum ServiceChange {
     /// The service changed, or its member's tags, addresses, or suspect, busy or reachability
     /// state.
     Changed(Instance),
-    /// The instance is no longer running, or its member is no longer up.
+    /// The instance is no longer running, or its member is no longer up. With
+    /// [`Cluster::watch`], it may also have dropped out of the best group.
     Removed(Instance),
 }
 
-/// Reports the running instances of a service whenever they change. It does not keep the node
+/// Reports the instances of a service whenever they change. It does not keep the node
 /// running.
 ///
 /// It also implements `Stream`, and yields the full instance list.
 #[derive(Debug)]
-pub struct ServiceWatch(ListWatch<Instance>);
+pub struct ServiceWatch {
+    list: ListWatch<Instance>,
+    snapshots: latest::Receiver<Published>,
+}
 
 impl ServiceWatch {
-    pub(crate) fn new(snapshots: latest::Receiver<Published>, service: &str) -> Self {
+    pub(crate) fn new(
+        snapshots: latest::Receiver<Published>,
+        service: &str,
+        select: fn(&Snapshot, &str) -> Vec<Instance>,
+    ) -> Self {
         let service = service.to_owned();
-        Self(ListWatch::new(snapshots, Box::new(move |snapshot| snapshot.instances(&service))))
+        let select = Box::new(move |snapshot: &Snapshot| select(snapshot, &service));
+        Self { list: ListWatch::new(snapshots.clone(), select), snapshots }
     }
 
-    /// Returns the running instances: immediately on the first call, and after the next change on
-    /// later calls.
+    /// Returns the node's current preference, for [`select::best`](crate::select::best).
+    pub fn preference(&self) -> Preference {
+        self.snapshots.get().snapshot.preference()
+    }
+
+    /// Returns the instances: immediately on the first call, and after the next change on later
+    /// calls.
     ///
     /// Changes between two calls are coalesced. Returns `None` if the node has stopped.
     ///
     /// A suspicion also counts as a change. If you move data after changes, use
-    /// [`next_changes`](Self::next_changes), or skip instances that [are in
-    /// doubt](Instance::is_in_doubt), because they may not respond.
+    /// [`Cluster::watch_running`] with [`next_changes`](Self::next_changes).
     ///
-    /// The local instance comes first, then the others by name, with instances in doubt last.
-    /// Cancel safe.
+    /// The local instance comes first, then the others by name. Cancel safe.
     pub async fn next(&mut self) -> Option<Vec<Instance>> {
-        Some(self.0.next().await?.now)
+        Some(self.list.next().await?.now)
     }
 
     /// Returns the changes since the last call to this method or to [`next`](Self::next).
     ///
-    /// The first call reports each running instance as added, and may return an empty list. Returns
+    /// The first call reports each instance as added, and may return an empty list. Returns
     /// `None` if the node has stopped. Cancel safe.
     pub async fn next_changes(&mut self) -> Option<Vec<ServiceChange>> {
-        let Update { before, now } = self.0.next().await?;
+        let Update { before, now } = self.list.next().await?;
         Some(changes(&before, now))
     }
 }
@@ -106,7 +133,7 @@ impl Stream for ServiceWatch {
     type Item = Vec<Instance>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut task::Context<'_>) -> Poll<Option<Self::Item>> {
-        self.0.poll_list(cx)
+        self.list.poll_list(cx)
     }
 }
 
@@ -143,15 +170,14 @@ mod tests {
     }
 
     #[test]
-    fn only_trusted_instances_are_shuffled() {
-        let [mut me, mut suspect, b, c] = ["m@h", "a@h", "b@h", "c@h"].map(|n| instance(n, 1, "1"));
+    fn local_instance_comes_first() {
+        let [mut me, b, c] = ["m@h", "b@h", "c@h"].map(|n| instance(n, 1, "1"));
         me.member.is_local = true;
-        suspect.member.state = chisme_proto::MemberState::Suspect;
         let context = crate::view::context::NodeContext::new(0);
         for _ in 0..50 {
-            let all = vec![suspect.clone(), b.clone(), c.clone(), me.clone()];
+            let all = vec![b.clone(), c.clone(), me.clone()];
             let found = in_random_order(all, &mut *context.rng());
-            assert_eq!((&found[0], &found[3]), (&me, &suspect));
+            assert_eq!(found[0], me);
         }
     }
 

@@ -128,7 +128,7 @@ impl Builder {
         }
 
         let (release_sender, releases) = mpsc::unbounded_channel();
-        let (channels, requests, publisher) = connect(&node, &clock, release_sender);
+        let (channels, requests, publisher) = connect(&node, &clock, &self.prefer, release_sender);
         let fixed = FixedSettings {
             name,
             cluster,
@@ -161,10 +161,11 @@ impl Builder {
 fn connect(
     node: &Node,
     clock: &Clock,
+    prefer: &[String],
     releases: mpsc::UnboundedSender<Release>,
 ) -> (Channels, mpsc::Receiver<Request>, Publisher) {
     let (request_sender, requests) = mpsc::channel(REQUEST_CAPACITY);
-    let (snapshots, snapshot_receiver) = latest::channel(Published::of(node, clock, 0));
+    let (snapshots, snapshot_receiver) = latest::channel(Published::of(node, clock, 0, prefer));
     let (events, event_readers) = fanout::channel();
     let (messages, subscriptions) = fanout::channel();
     let publisher =

@@ -28,14 +28,11 @@ type Key = (NodeName, String);
 type Place = (Session, Option<String>);
 
 impl Cluster {
-    /// Tracks the running instances of a service as tower endpoints.
+    /// Tracks the [`instances`](Self::instances) that should get requests, as tower endpoints.
     ///
     /// `connect` creates the endpoint for an instance, for example a client that connects lazily.
     /// An endpoint is replaced only when the instance's process restarts or its address changes, so
     /// the endpoint must reconnect by itself after an error.
-    ///
-    /// An instance [in doubt](Instance::is_in_doubt) has no endpoint, unless every instance is in
-    /// doubt.
     pub fn discover<S, F: FnMut(&Instance) -> S>(
         &self,
         service: &str,
@@ -51,13 +48,8 @@ impl<S, F: FnMut(&Instance) -> S> Discovery<S, F> {
     }
 
     fn update(&mut self, instances: &[Instance]) {
-        let mut used: Vec<&Instance> = instances.iter().filter(|one| !one.is_in_doubt()).collect();
-        if used.is_empty() {
-            // A suspected member may still answer.
-            used = instances.iter().collect();
-        }
         let before = std::mem::take(&mut self.known);
-        for one in &used {
+        for one in instances {
             self.known.insert(key(one), place(one));
         }
         for name in before.keys() {
@@ -65,7 +57,7 @@ impl<S, F: FnMut(&Instance) -> S> Discovery<S, F> {
                 self.waiting.push_back(Change::Remove(name.clone()));
             }
         }
-        for one in used {
+        for one in instances {
             if before.get(&key(one)) != Some(&place(one)) {
                 self.waiting.push_back(Change::Insert(key(one), (self.connect)(one)));
             }
@@ -136,7 +128,7 @@ mod tests {
     #[test]
     fn suspected_member_has_endpoint_only_without_others() {
         let (node, snapshots) = latest::channel(view([Alive, Alive]));
-        let instances = ServiceWatch::new(snapshots, "billing");
+        let instances = ServiceWatch::new(snapshots, "billing", Snapshot::instances);
         let mut endpoints = Discovery::new(instances, |_: &Instance| ());
         assert_eq!(changes(&mut endpoints), ["+a", "+b"]);
         for (states, expected) in [

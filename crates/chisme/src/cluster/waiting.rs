@@ -57,8 +57,8 @@ impl Cluster {
         Ok(snapshot)
     }
 
-    /// Waits until each of these services has a running instance, and returns that snapshot. Local
-    /// instances count too.
+    /// Waits until each of these services has an [instance](Self::instances) that takes requests,
+    /// and returns that snapshot. Local instances count too.
     ///
     /// Needs a tokio runtime with time enabled. Cancel safe.
     ///
@@ -78,7 +78,7 @@ impl Cluster {
     }
 }
 
-/// Returns the services without a running instance.
+/// Returns the services without an instance that takes requests.
 fn missing(snapshot: &Snapshot, services: &[&str]) -> Vec<String> {
     let mut missing = Vec::new();
     for &name in services {

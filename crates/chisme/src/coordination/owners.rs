@@ -186,7 +186,7 @@ impl Owners {
     }
 
     fn instances(&self) -> Vec<Instance> {
-        self.cluster().snapshot().instances(&self.shared.service)
+        self.cluster().snapshot().running_instances(&self.shared.service)
     }
 
     fn cluster(&self) -> &Cluster {

@@ -146,6 +146,10 @@ impl Driver {
     /// Runs until the node has left or is stopped, or its last handle is dropped.
     pub(crate) async fn run(mut self, stop: latest::Receiver<()>) {
         let mut buffer = vec![0; MAX_RECEIVE_BYTES];
+        let local = self.snapshot().local().clone();
+        for service in local.record.services.values() {
+            crate::telemetry::log::note_loopback_service(&local, service);
+        }
         self.drain_outputs();
         loop {
             let wake = self.wait(&stop).await;
@@ -422,6 +426,10 @@ impl Driver {
 
     /// Sends a datagram from a new socket, where its reply arrives.
     fn send_from_new_socket(&mut self, to: SocketAddr, bytes: Vec<u8>) {
+        if self.state.blocked.contains(&to) {
+            self.state.dropped_blocked += 1;
+            return;
+        }
         if self.state.awaiting_reply.len() >= MAX_PROBE_SOCKETS {
             return;
         }
@@ -429,7 +437,7 @@ impl Driver {
             Some(reply) => {
                 _ = self.state.awaiting_reply.spawn(async move { Some((to, reply.await?)) })
             }
-            // The network has no such sockets, or none is left. The reply then arrives at the main one.
+            // A simulated network has no such sockets. The reply then arrives at the main one.
             None => self.transmit(to, bytes, None),
         }
     }

@@ -107,7 +107,7 @@ impl Driver {
 
     /// Returns whether the snapshot has the same members as the node. The events of one batch have changed it.
     pub(super) fn snapshot_is_complete(&self) -> bool {
-        let new = Published::of(&self.node, &self.clock, self.state.version);
+        let new = Published::of(&self.node, &self.clock, self.state.version, &[]);
         let published = self.publisher.snapshots.get();
         !published.is_member() || published.snapshot.members() == new.snapshot.members()
     }

@@ -56,8 +56,9 @@ impl Transport for OsTransport {
         bytes: &[u8],
         to: SocketAddr,
     ) -> Option<BoxFuture<'static, Option<Vec<u8>>>> {
-        let socket = udp::send_connected(bytes, self.sockets.source_for(to), to).ok()?;
-        Some(Box::pin(udp::receive_reply(socket)))
+        let socket = udp::send_connected(bytes, self.sockets.source_for(to), to);
+        // If no socket is left, there is no reply. One at the main socket would prove less.
+        Some(Box::pin(async { udp::receive_reply(socket.ok()?).await }))
     }
 
     fn probe_host(&self, member: SocketAddr) -> BoxFuture<'static, bool> {

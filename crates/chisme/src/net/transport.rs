@@ -36,7 +36,8 @@ pub(crate) trait Transport: Send + Sync {
         None
     }
 
-    /// Sends a datagram from a new port, and returns the reply if one comes. None if nothing was sent.
+    /// Sends a datagram from a new port, and returns the reply if one comes. None if the network
+    /// has no such ports.
     fn send_from_new_socket(
         &mut self,
         _bytes: &[u8],

@@ -3,7 +3,7 @@
 use chisme_proto::{NodeName, Rejection};
 use tracing::Span;
 
-use crate::{Change, Event, Member};
+use crate::{Change, Event, Member, Service};
 
 /// Returns the span of a node. It shows in each log line which node of the process the line is
 /// about.
@@ -31,10 +31,13 @@ pub(crate) fn event(event: &Event) {
         Event::Left(m) => tracing::info!(peer = %m.name, "member left"),
         Event::Updated(m, changes) => {
             tracing::info!(peer = %m.name, addr = %m.endpoints, "member changed: {}", list(changes));
+            if m.is_local {
+                note_loopback_services(m, changes);
+            }
         }
         Event::Unreachable(m) => tracing::warn!(
             peer = %m.name, addr = %m.endpoints,
-            "member unreachable: it is up, but this node cannot reach any of its addresses, so calls to its services may fail"
+            "member unreachable: it is up, but this node cannot reach any of its addresses, so its services are left out of answers unless most instances are in doubt"
         ),
         Event::Reachable(m) => {
             tracing::info!(peer = %m.name, addr = %m.endpoints, "member reachable again")
@@ -64,6 +67,28 @@ pub(crate) fn event(event: &Event) {
         Event::Rejected { from, reason, count } => rejected(*from, *reason, *count),
         Event::Stopped(reason) => tracing::info!(?reason, "stopped"),
         _ => {}
+    }
+}
+
+/// Warns of the services with a loopback address that these changes of this node have registered.
+fn note_loopback_services(local: &Member, changes: &[Change]) {
+    for change in changes {
+        if let Change::Service { old, new: Some(service), .. } = change
+            && old.as_ref().is_none_or(|old| old.address != service.address)
+        {
+            note_loopback_service(local, service);
+        }
+    }
+}
+
+/// Warns if a service of this node is hidden from other hosts by its loopback address.
+pub(crate) fn note_loopback_service(local: &Member, service: &Service) {
+    if service.has_loopback_address() && !local.service_ips().all(|ip| ip.is_loopback()) {
+        tracing::warn!(
+            "the service {} has the loopback address {}, so it is offered only on this host: omit the address to offer it to other hosts",
+            service.id,
+            service.address
+        );
     }
 }
 

@@ -24,6 +24,9 @@ impl PartialEq for Instance {
         if a.name != b.name || a.session != b.session || a.is_local != b.is_local {
             return false;
         }
+        if a.is_on_this_host != b.is_on_this_host {
+            return false;
+        }
         if a.state != b.state || a.is_busy != b.is_busy || a.reachability != b.reachability {
             return false;
         }
@@ -38,13 +41,17 @@ impl Eq for Instance {}
 
 impl Instance {
     /// Returns the service's IP addresses, IPv4 first: its own address, or else those at which its
-    /// member is reachable. Empty if the address is a [host name](Self::host_name).
+    /// member is reachable. Empty if the address is a [host name](Self::host_name), or a loopback
+    /// address of another host.
     pub fn ips(&self) -> Vec<IpAddr> {
         self.member.ips_of(&self.service)
     }
 
     /// Returns the service's address if it is a host name. The caller must resolve it.
     pub fn host_name(&self) -> Option<&str> {
+        if self.member.is_out_of_reach(&self.service) {
+            return None;
+        }
         let address = self.service.address.as_str();
         if address.is_empty() || address.parse::<IpAddr>().is_ok() { None } else { Some(address) }
     }
@@ -69,9 +76,9 @@ impl Instance {
         self.addrs().next()
     }
 
-    /// Returns whether calls may fail because the member is suspect, or not known to be reachable
-    /// from this node.
+    /// Returns whether calls may fail because the member is suspect, or because the service is at
+    /// the address of a member that is unreachable from this node.
     pub fn is_in_doubt(&self) -> bool {
-        self.member.is_in_doubt()
+        self.member.is_in_doubt_for(&self.service)
     }
 }

@@ -39,6 +39,8 @@ pub struct Member {
     pub since: SystemTime,
     /// Whether the member is this node.
     pub is_local: bool,
+    /// Whether the member runs on the same host as this node, or is this node.
+    pub is_on_this_host: bool,
     /// The member's tags and services. A member that is down or has left keeps its last record for
     /// the [`record_retention`](crate::Builder::record_retention).
     pub record: Arc<Record>,
@@ -66,6 +68,7 @@ impl Member {
             host_ip: view.host_ip,
             since,
             is_local: view.is_local,
+            is_on_this_host: view.is_on_this_host,
             record: view.record,
             is_record_known: view.is_record_known,
             context: context.clone(),
@@ -102,6 +105,7 @@ impl Member {
             host_ip: None,
             since: SystemTime::UNIX_EPOCH + Duration::from_millis(unix_millis),
             is_local: false,
+            is_on_this_host: false,
             record: Record::nothing(),
             is_record_known: true,
             context: NodeContext::new(unix_millis),
@@ -133,10 +137,32 @@ impl Member {
         changes
     }
 
-    /// Returns whether calls may fail because the member is suspect, or not known to be
-    /// [reachable](Self::reachability).
+    /// Returns whether calls may fail because the member is suspect, or
+    /// [unreachable](Self::reachability) from this node. A member that was not probed yet is not in
+    /// doubt.
     pub fn is_in_doubt(&self) -> bool {
-        self.state != MemberState::Alive || self.reachability != Reachability::Reachable
+        self.state != MemberState::Alive || self.reachability == Reachability::Unreachable
+    }
+
+    /// Like [`is_in_doubt`](Self::is_in_doubt), for one of the member's services. The member's
+    /// reachability says nothing about a service at another address.
+    pub(super) fn is_in_doubt_for(&self, service: &Service) -> bool {
+        if self.state != MemberState::Alive {
+            return true;
+        }
+        if self.reachability != Reachability::Unreachable {
+            return false;
+        }
+        match service.address.parse::<IpAddr>() {
+            Ok(ip) => ip.is_unspecified() || self.endpoints.all().any(|addr| addr.ip() == ip),
+            Err(_) => service.address.is_empty() || service.address == self.name.host(),
+        }
+    }
+
+    /// Returns whether one of the member's services has a loopback address on another host. A
+    /// client that used this address would call its own host.
+    pub fn is_out_of_reach(&self, service: &Service) -> bool {
+        !self.is_on_this_host && service.has_loopback_address()
     }
 
     /// Returns the addresses at which this host reaches the member's services, IPv4 first.
@@ -152,6 +178,9 @@ impl Member {
     /// [`Instance::ips`](crate::Instance::ips).
     #[doc(hidden)]
     pub fn ips_of(&self, service: &Service) -> Vec<IpAddr> {
+        if self.is_out_of_reach(service) {
+            return Vec::new();
+        }
         let mut ips: Vec<IpAddr> = self.service_ips().collect();
         if service.address.is_empty() {
             return ips;

@@ -12,6 +12,7 @@ pub mod json;
 pub(crate) mod latest;
 pub(crate) mod member;
 pub(crate) mod message_queue;
+pub(crate) mod preference;
 pub(crate) mod published;
 pub mod select;
 pub(crate) mod snapshot;

@@ -30,9 +30,9 @@ impl Published {
     }
 
     /// Returns all that the node knows now.
-    pub(crate) fn of(node: &Node, clock: &Clock, version: u64) -> Self {
+    pub(crate) fn of(node: &Node, clock: &Clock, version: u64, prefer: &[String]) -> Self {
         let others = node.members().into_iter().map(|view| clock.member(view));
-        let snapshot = Arc::new(Snapshot::new(clock.member(node.local()), others));
+        let snapshot = Arc::new(Snapshot::new(clock.member(node.local()), others).prefer(prefer));
         Self { version, snapshot, reach: node.reach(), stopped: None }
     }
 

@@ -1,6 +1,12 @@
 //! Load balancing and sharding: selects among members or service instances. The functions use only
 //! their arguments.
 //!
+//! [`best`] decides which instances get requests. The agent's DNS server, its HTTP APIs and
+//! [`Cluster::instances`](crate::Cluster::instances) all use it.
+//!
+//! Pass [`Cluster::running_instances`](crate::Cluster::running_instances) to the functions that
+//! assign keys. Otherwise keys would move with each suspicion, and differ between zones.
+//!
 //! [`owner`] and [`ranked`] assign keys by rendezvous hashing (Thaler and Ravishankar, *Using name-based mappings to
 //! increase hit rates*, 1998). All nodes that see the same candidates choose the same owner, in whatever order the
 //! candidates are. If a candidate is added or removed, only its own keys move.
@@ -17,6 +23,7 @@ use rand::RngExt;
 
 use super::instance::Instance;
 use super::member::Member;
+pub use super::preference::Preference;
 
 /// A member or instance that can own keys or receive requests.
 pub trait Candidate {
@@ -29,6 +36,11 @@ pub trait Candidate {
     /// Returns the id that distinguishes candidates on the same member. Default: empty.
     fn id(&self) -> &str {
         ""
+    }
+
+    /// Returns the service, if the candidate is an instance. Default: none.
+    fn service(&self) -> Option<&Service> {
+        None
     }
 }
 
@@ -56,6 +68,10 @@ impl Candidate for Instance {
     fn id(&self) -> &str {
         distinct_id(&self.service)
     }
+
+    fn service(&self) -> Option<&Service> {
+        Some(&self.service)
+    }
 }
 
 /// Lets you pass the result of one selection function to another.
@@ -71,6 +87,48 @@ impl<C: Candidate> Candidate for &C {
     fn id(&self) -> &str {
         (*self).id()
     }
+
+    fn service(&self) -> Option<&Service> {
+        (*self).service()
+    }
+}
+
+/// Returns the best group of candidates that is not empty, in the given order.
+///
+/// 1. Candidates that take no requests are left out: those with weight 0, services that are not
+///    running, and services at a loopback address of another host.
+/// 2. Candidates [in doubt](Instance::is_in_doubt) are left out. If that is more than half of
+///    them, the fault is more likely this node's, and all stay (Envoy's panic threshold). They also
+///    stay if one is down, because then they are the last view of an agent that is cut off.
+/// 3. Candidates are left out if a nearer one is not in doubt. In a last view, any nearer one
+///    counts.
+pub fn best<'a, C: Candidate>(candidates: &'a [C], preference: &Preference) -> Vec<&'a C> {
+    let mut group: Vec<&C> = candidates.iter().filter(|one| takes_requests(*one)).collect();
+    let in_doubt = group.iter().filter(|one| is_in_doubt(*one)).count();
+    let is_last_view = group.iter().any(|one| !one.member().state.is_up());
+    if in_doubt * 2 <= group.len() && !is_last_view {
+        group.retain(|one| !is_in_doubt(*one));
+    }
+    let trusted = group.iter().filter(|one| is_last_view || !is_in_doubt(*one));
+    if let Some(nearest) = trusted.map(|one| preference.distance(one.member())).min() {
+        group.retain(|one| preference.distance(one.member()) <= nearest);
+    }
+    group
+}
+
+fn is_in_doubt(candidate: &impl Candidate) -> bool {
+    match candidate.service() {
+        Some(service) => candidate.member().is_in_doubt_for(service),
+        None => candidate.member().is_in_doubt(),
+    }
+}
+
+fn takes_requests(candidate: &impl Candidate) -> bool {
+    if candidate.weight() == 0 {
+        return false;
+    }
+    let Some(service) = candidate.service() else { return true };
+    service.status.accepts_requests() && !candidate.member().is_out_of_reach(service)
 }
 
 /// Returns the candidate whose process started first. All nodes that see the same candidates agree on it. To elect a
@@ -79,23 +137,13 @@ pub fn oldest<C: Candidate>(candidates: &[C]) -> Option<&C> {
     candidates.iter().min_by_key(|&one| (one.member().session, &one.member().name, one.id()))
 }
 
-/// Picks a random candidate, in proportion to the weights. Returns `None` if all weights are 0.
-///
-/// Members [in doubt](Member::is_in_doubt) are chosen only if there are no others.
+/// Picks a random candidate from the [`best`] group, in proportion to the weights. Returns `None`
+/// if no candidate takes requests.
 ///
 /// The randomness comes from the node that produced the candidates, so simulations are
 /// reproducible.
 pub fn weighted<C: Candidate>(candidates: &[C]) -> Option<&C> {
-    let mut trusted = Vec::new();
-    for one in candidates {
-        if !one.member().is_in_doubt() {
-            trusted.push(one);
-        }
-    }
-    match by_weight(&trusted) {
-        Some(chosen) => Some(*chosen),
-        None => by_weight(candidates),
-    }
+    by_weight(&best(candidates, &Preference::default())).copied()
 }
 
 fn by_weight<C: Candidate>(candidates: &[C]) -> Option<&C> {
@@ -162,13 +210,6 @@ pub fn ranked_by_weight<C: Candidate>(candidates: &[C], key: impl AsRef<[u8]>) -
     able
 }
 
-/// Returns the candidates whose member has this `zone` tag. Falls back to all candidates if none
-/// matches.
-pub fn in_zone<'a, C: Candidate>(candidates: &'a [C], zone: &str) -> Vec<&'a C> {
-    let near: Vec<&C> = candidates.iter().filter(|one| one.member().zone() == Some(zone)).collect();
-    if near.is_empty() { candidates.iter().collect() } else { near }
-}
-
 /// The score for a key. The name decides between equal scores.
 fn rank<C: Candidate>(candidate: &C, key: &[u8]) -> (u64, NodeName) {
     let name = &candidate.member().name;
@@ -219,7 +260,7 @@ const fn mix(hash: u64) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use chisme_proto::{MemberState, Service};
+    use chisme_proto::{MemberState, Reachability, Record, Service};
 
     use super::*;
 
@@ -301,12 +342,87 @@ mod tests {
         assert_eq!(format!("{score:016x}"), "56b10bacbf44bafd");
     }
 
+    /// Returns the best of instances that are described by their zone and state: `+` for alive,
+    /// `s` for suspect, `u` for unreachable, `?` for unverified, `d` for down and `0` for weight 0.
+    /// The caller is in zone `a`.
+    fn best_of(instances: &str, keys: &[&str]) -> String {
+        let words: Vec<&str> = instances.split(' ').collect();
+        let mut all = Vec::new();
+        for (n, word) in words.iter().enumerate() {
+            let (zone, state) = word.split_at(1);
+            let mut one = instance(n, u16::from(state != "0"));
+            one.member.record = Record::default().with_tags([("zone", zone)].into()).into();
+            match state {
+                "s" => one.member.state = MemberState::Suspect,
+                "d" => one.member.state = MemberState::Down,
+                "u" => one.member.reachability = Reachability::Unreachable,
+                "?" => one.member.reachability = Reachability::Unverified,
+                _ => {}
+            }
+            all.push(one);
+        }
+        let mut caller = Member::started("caller@host", 1);
+        caller.record = Record::default().with_tags([("zone", "a")].into()).into();
+        let keys: Vec<String> = keys.iter().map(ToString::to_string).collect();
+        let mut chosen = Vec::new();
+        for one in best(&all, &Preference::near(&caller, keys)) {
+            chosen.push(words[name(one)[1..].parse::<usize>().expect("a number")]);
+        }
+        chosen.join(" ")
+    }
+
     #[test]
-    fn own_zone_comes_first() {
-        let mut all = [instance(0, 1), instance(1, 1)];
-        let tags = [("zone".to_owned(), "eu-1".to_owned())].into();
-        all[1].member.record = std::sync::Arc::new(chisme_proto::Record::default().with_tags(tags));
-        assert_eq!(in_zone(&all, "eu-1"), [&all[1]]);
-        assert_eq!(in_zone(&all, "eu-2").len(), 2, "none is near, so all count");
+    fn instances_in_doubt_are_left_out_unless_they_are_more_than_half() {
+        for (all, expected) in [
+            ("a+ bs c+", "a+ c+"),
+            ("a+ bu", "a+"),
+            ("a+ bu cs", "a+ bu cs"),
+            ("a+ b? c?", "a+ b? c?"),
+            ("a0 b0 cs", "cs"),
+            ("a+ bd", "a+ bd"),
+            ("a0", ""),
+        ] {
+            assert_eq!(best_of(all, &[]), expected, "{all}");
+        }
+    }
+
+    #[test]
+    fn preference_narrows_to_the_nearest_instances_that_work() {
+        for (all, expected) in [
+            ("a+ b+ c+", "a+"),
+            ("as b+ c+", "b+ c+"),
+            ("a0 b+", "b+"),
+            ("a+ bs cs", "a+"),
+            ("as bs c+", "as bs c+"),
+            ("as bs", "as bs"),
+            ("ad bd", "ad"),
+        ] {
+            assert_eq!(best_of(all, &["node", "zone", "region"]), expected, "{all}");
+        }
+    }
+
+    #[test]
+    fn unreachable_member_keeps_a_service_at_another_address() {
+        for (address, offered) in [("10.0.0.1", 1), ("0.0.0.0", 1), ("10.0.0.2", 2), ("db.test", 2)]
+        {
+            let mut all = [instance(0, 1), instance(1, 1)];
+            all[0].member.endpoints = chisme_proto::Endpoints::one(([10, 0, 0, 1], 4747).into());
+            all[0].member.reachability = Reachability::Unreachable;
+            all[0].service.address = address.to_owned();
+            assert_eq!(best(&all, &Preference::default()).len(), offered, "{address}");
+        }
+    }
+
+    #[test]
+    fn loopback_address_is_offered_only_on_its_own_host() {
+        for address in ["127.0.0.1", "127.1.2.3", "::1", "::ffff:127.0.0.1", "a.LocalHost."] {
+            let mut all = [instance(0, 1), instance(1, 1)];
+            for one in &mut all {
+                one.service.address = address.to_owned();
+            }
+            all[1].member.is_on_this_host = true;
+            assert_eq!(best(&all, &Preference::default()), [&all[1]], "{address}");
+            assert_eq!(all[0].authority(), None);
+        }
     }
 }

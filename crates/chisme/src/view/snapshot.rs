@@ -1,12 +1,13 @@
 //! A point-in-time view of the cluster's members.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use chisme_proto::{MemberState, NodeName};
 
 use super::instance::Instance;
 use super::member::Member;
-use super::select;
+use super::select::{self, Preference};
 
 /// A point-in-time view of the cluster's members. Applications receive it in an `Arc`, so it is
 /// immutable for them.
@@ -16,12 +17,14 @@ pub struct Snapshot {
     departed: Vec<Member>,
     /// This node. It is in one of the two lists, too.
     local: Member,
+    /// The keys of the node's [`Preference`].
+    prefer: Arc<[String]>,
 }
 
 impl Snapshot {
     /// Creates a snapshot from this node and the other known members.
     pub fn new(local: Member, others: impl IntoIterator<Item = Member>) -> Self {
-        let local = Member { is_local: true, ..local };
+        let local = Member { is_local: true, is_on_this_host: true, ..local };
         let mut all = vec![local.clone()];
         for other in others {
             if other.name != local.name {
@@ -30,13 +33,27 @@ impl Snapshot {
         }
         all.sort_by(|a, b| a.name.cmp(&b.name));
         let (members, departed) = all.into_iter().partition(|member| member.state.is_up());
-        Self { members, departed, local }
+        Self { members, departed, local, prefer: Arc::default() }
+    }
+
+    /// Sets the preference for nearby instances, as [`Builder::prefer`](crate::Builder::prefer)
+    /// does for a node.
+    #[must_use]
+    pub fn prefer(mut self, keys: impl IntoIterator<Item: Into<String>>) -> Self {
+        self.prefer = keys.into_iter().map(Into::into).collect();
+        self
+    }
+
+    /// Returns which members this node prefers, by its current tags.
+    pub fn preference(&self) -> Preference {
+        Preference::near(&self.local, Arc::clone(&self.prefer))
     }
 
     /// Adds a member, or replaces the member of the same name.
     pub(crate) fn set(&mut self, member: Member) {
-        let member = Member { is_local: member.name == self.local.name, ..member };
+        let mut member = Member { is_local: member.name == self.local.name, ..member };
         if member.is_local {
+            member.is_on_this_host = true;
             self.local = member.clone();
         }
         let (list, other_list) = if member.state.is_up() {
@@ -114,25 +131,31 @@ impl Snapshot {
     ///
     /// This is not leader election: during a partition, each side has its own oldest member. Use
     /// [`Cluster::lead`](crate::Cluster::lead) to elect a leader. For the oldest instance of a
-    /// service, pass its [`instances`](Self::instances) to [`select::oldest`].
+    /// service, pass its [`running_instances`](Self::running_instances) to [`select::oldest`].
     ///
     /// Returns `None` if this node has stopped and no other member was up.
     pub fn oldest(&self) -> Option<&Member> {
         select::oldest(&self.members)
     }
 
-    /// Returns the running instances of a service on members that are up. The local instance comes
-    /// first, then the others by name. Instances [in doubt](Instance::is_in_doubt) come last.
+    /// Returns the instances of a service that should get requests: the [best](select::best) group
+    /// of the running instances. The local instance comes first, then the others by name.
     pub fn instances(&self, service: &str) -> Vec<Instance> {
+        let running = self.running_instances(service);
+        select::best(&running, &self.preference()).into_iter().cloned().collect()
+    }
+
+    /// Returns every running instance of a service on members that are up, for sharding and for
+    /// calls to all instances. The local instance comes first, then the others by name.
+    pub fn running_instances(&self, service: &str) -> Vec<Instance> {
         let mut instances = Vec::new();
         for member in self.members_from_local() {
             for offered in member.record.services.values() {
-                if offered.name == service && offered.status.accepts_requests() {
+                if offered.has_name(service) && offered.status.accepts_requests() {
                     instances.push(Instance { member: member.clone(), service: offered.clone() });
                 }
             }
         }
-        instances.sort_by_key(Instance::is_in_doubt);
         instances
     }
 
@@ -189,16 +212,21 @@ mod tests {
     }
 
     #[test]
-    fn instances_on_suspected_members_come_last() {
+    fn instances_on_suspected_members_run_but_get_no_requests() {
         let [me, mut suspect, other] = ["b@h", "a@h", "c@h"].map(|name| {
             let mut member = Member::started(name, 1);
             member.record = Record::default().with_service(Service::new("billing", 80)).into();
             member
         });
         suspect.state = MemberState::Suspect;
-        let found = Snapshot::new(me, [suspect, other]).instances("billing");
-        let names: Vec<&str> = found.iter().map(|instance| instance.member.name.local()).collect();
-        assert_eq!(names, ["b", "c", "a"]);
+        let snapshot = Snapshot::new(me, [suspect, other]);
+        assert_eq!(names(&snapshot.instances("Billing")), ["b", "c"]);
+        assert_eq!(names(&snapshot.running_instances("billing")), ["b", "a", "c"]);
+        assert_eq!(names(&snapshot.prefer(["node"]).instances("billing")), ["b"]);
+    }
+
+    fn names(instances: &[Instance]) -> Vec<&str> {
+        instances.iter().map(|instance| instance.member.name.local()).collect()
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 mod coordination;
 mod examples;
+mod load_balancing;
 mod members;
 mod memory;
 #[cfg(feature = "turmoil")]

@@ -9,6 +9,7 @@ use chisme::{Cluster, Instance, Service};
 use chisme_terminal::system;
 
 use super::http;
+use super::location::translated_address;
 use super::tcp::{Dialer, Failure, is_resource_exhaustion};
 use crate::agent::desired::record::has_own_address;
 use crate::api::health_check::Check;
@@ -105,7 +106,16 @@ impl PublishedPort {
     }
 
     fn instance(&self) -> Instance {
-        Instance { member: self.cluster.snapshot().local().clone(), service: self.service.clone() }
+        let member = self.cluster.snapshot().local().clone();
+        let mut service = self.service.clone();
+        if let Some(published) = member.record.services.get(&service.id)
+            && let Some(advertised) = translated_address(&member)
+            && published.address == advertised.to_string()
+        {
+            // `location` has found the service there.
+            service.address.clone_from(&published.address);
+        }
+        Instance { member, service }
     }
 }
 

@@ -8,6 +8,7 @@ use chisme::Cluster;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::clock::RunClock;
+use super::locations::Locations;
 use super::probes::Probes;
 use super::store::Store;
 pub(crate) use super::task::RegistryError;
@@ -47,6 +48,7 @@ impl Registry {
         let store = Store::start(path, Arc::clone(&state))?;
         let (sender, requests) = mpsc::channel(MAX_QUEUED_REQUESTS);
         let task = Task {
+            locations: Locations::new(cluster.clone(), dialer.clone()),
             probes: Probes::new(cluster.clone(), dialer),
             cluster,
             state: watch::Sender::new(state),

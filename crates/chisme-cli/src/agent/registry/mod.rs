@@ -11,6 +11,7 @@
 
 mod clock;
 pub(crate) mod handle;
+mod locations;
 mod probes;
 pub(crate) mod restore;
 mod store;

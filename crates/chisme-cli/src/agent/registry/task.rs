@@ -8,6 +8,7 @@ use chisme_proto::RecordEdit;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::clock::RunClock;
+use super::locations::Locations;
 use super::probes::Probes;
 use super::store::{SaveError, Store};
 use crate::agent::desired::change::{Change, Refusal};
@@ -42,6 +43,7 @@ pub(super) struct Task {
     pub(super) state: watch::Sender<Arc<DesiredState>>,
     pub(super) requests: mpsc::Receiver<Request>,
     pub(super) probes: Probes,
+    pub(super) locations: Locations,
     pub(super) store: Store,
     pub(super) clock: RunClock,
 }
@@ -49,7 +51,10 @@ pub(super) struct Task {
 impl Task {
     /// Runs until the last handle is dropped.
     pub(super) async fn run(mut self) {
-        self.probes.run(self.current().probes());
+        let state = self.current();
+        self.probes.run(state.probes());
+        self.locations.follow(|| state.record());
+        drop(state);
         loop {
             let deadline = self.current().next_deadline();
             tokio::select! {
@@ -63,6 +68,10 @@ impl Task {
                             state.report(probe, result, now);
                         }
                     }).await;
+                }
+                () = self.locations.changed() => {
+                    // This fails only if the node has stopped.
+                    _ = self.replace_record(&self.current()).await;
                 }
                 () = self.clock.step_towards(deadline) => self.update(DesiredState::expire).await,
             }
@@ -111,13 +120,19 @@ impl Task {
         if state.revision() == self.current().revision() {
             return Ok(());
         }
-        self.cluster.edit_record(RecordEdit::Replace(state.record())).await
+        self.replace_record(state).await
+    }
+
+    async fn replace_record(&self, state: &DesiredState) -> Result<(), ChangeError> {
+        let record = self.locations.add_to(state.record());
+        self.cluster.edit_record(RecordEdit::Replace(record)).await
     }
 
     fn commit(&mut self, state: DesiredState) {
         let state = Arc::new(state);
         if state.revision() != self.current().revision() {
             self.probes.run(state.probes());
+            self.locations.follow(|| state.record());
             self.store.save(Arc::clone(&state));
         }
         // This comes last, because a reader may wait until the store has saved this revision.

@@ -39,6 +39,12 @@ pub(crate) async fn register(args: &RegisterArgs, target: &Target) -> anyhow::Re
     let offer = Offer { ttl, checks: args.check.plans(), ..Offer::of(&service) };
     let registration = Registration::new(&service.id, &offer, target);
     let registered = registration.renew().await?;
+    if service.has_loopback_address() {
+        eprintln!(
+            "note: {} is a loopback address, so the service is offered only on this host",
+            service.address
+        );
+    }
     if args.hold {
         tokio::select! {
             never = registration.keep() => match never {},
@@ -84,12 +90,7 @@ async fn follow(agent: &Client, name: &str, json: bool) -> anyhow::Result<()> {
         // The agent returns them in random order. Sort them, so that only real changes are printed.
         instances.sort_by_key(|instance| {
             let member = &instance.member;
-            (
-                !member.is_local,
-                instance.is_in_doubt(),
-                member.name.clone(),
-                instance.service.id.clone(),
-            )
+            (!member.is_local, member.name.clone(), instance.service.id.clone())
         });
         if printed.as_ref() != Some(&instances) {
             print(&instances, json)?;

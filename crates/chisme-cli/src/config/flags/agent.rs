@@ -146,6 +146,17 @@ pub(crate) struct AgentArgs {
     pub(crate) forget_after: Option<Duration>,
 
     // Discovery
+    /// Tags that say which instances are near, nearest first, such as zone or node,zone,region.
+    /// Clients get only the nearest instances that work. `node` also matches this host. [default:
+    /// no preference]
+    #[arg(
+        long,
+        value_name = "TAG",
+        value_delimiter = ',',
+        value_parser = values::tag_key,
+        help_heading = "Discovery"
+    )]
+    pub(crate) prefer: Vec<String>,
     /// How long an isolated agent keeps serving its last known service instances.
     #[arg(long, value_name = "DURATION", value_parser = values::duration, default_value = "5m", help_heading = "Discovery")]
     pub(crate) stale_timeout: Duration,

@@ -32,7 +32,7 @@ const TOP_HELP: &str = "\
   events       Stream cluster events
   tags         List, set or remove this node's tags
   services     List all services; register, drain or deregister a local service
-  instances    List the running instances of a service
+  instances    List the working instances of a service
   leaders      List jobs with their leaders and candidates
   publish      Broadcast a message on a topic
   subscribe    Print the messages on a topic, or run a command for each
@@ -185,8 +185,8 @@ pub(crate) enum Command {
         #[arg(long)]
         json: bool,
     },
-    /// List the running instances of a service: local instances first, then the rest in random
-    /// order, with those on suspected members last. Exits with status 1 if there are none.
+    /// List the instances of a service that should get requests: local instances first, then the
+    /// rest in random order. Exits with status 1 if there are none.
     #[command(after_help = "Examples:\n  chisme instances billing\n  \
         chisme instances billing --json | jq -r '.[0].addrs[0]'\n  \
         chisme instances billing --watch")]

@@ -139,6 +139,14 @@ pub(crate) fn unique(pairs: Vec<(String, String)>) -> Result<BTreeMap<String, St
     Ok(map)
 }
 
+pub(super) fn tag_key(text: &str) -> Result<String, String> {
+    let key = text.trim();
+    if key.is_empty() || key.contains('=') {
+        return Err("expected the key of a tag without a value, such as zone".to_owned());
+    }
+    Ok(key.to_owned())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

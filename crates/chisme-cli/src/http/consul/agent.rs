@@ -60,7 +60,7 @@ pub(crate) async fn itself(State(shared): State<HandlerState>) -> Json<AgentSelf
     Json(AgentSelf {
         config: AgentConfig {
             datacenter: agent.cluster_name.clone(),
-            node_name: local.name.to_string(),
+            node_name: crate::dns::host_name(&local.name),
             version: CONSUL_VERSION,
         },
         member: MemberRow::new(local, &agent.cluster_name),

@@ -13,6 +13,7 @@ use super::parameters::ConsulQuery;
 use super::rows::{CatalogRow, NodeRow, ServiceRow};
 use crate::agent::catalog;
 use crate::api::service_tags::tags;
+use crate::dns::is_host_name_of;
 use crate::http::handler_state::HandlerState;
 use crate::http::json_list::list;
 #[cfg(test)]
@@ -38,7 +39,7 @@ pub(crate) async fn service_names(
     Ok(with_index(index, Json(tags_by_service(&snapshot, &query))))
 }
 
-/// Consul-compatible: the instances of a service in any status, with those that may not respond last.
+/// Consul-compatible: the instances of a service in any status.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/catalog/service/{name}",
     params(("name" = String, Path, description = "The name of the service. It may contain slashes."), ConsulQuery),
@@ -75,7 +76,10 @@ pub(crate) async fn nodes(State(shared): State<HandlerState>, query: ConsulQuery
         index_of(&indexes)
     });
     let (index, snapshot) = changed.await?;
-    let places = (0..snapshot.members().len()).collect();
+    let mut places: Vec<usize> = (0..snapshot.members().len()).collect();
+    if let Some(near) = query.near(&snapshot) {
+        places.sort_by_cached_key(|&place| near.distance(&snapshot.members()[place]));
+    }
     let cluster_name = shared.agent.cluster_name.clone();
     let rows = list(&shared.agent.cluster, snapshot, places, move |snapshot, place: usize| {
         let member = &snapshot.members()[place];
@@ -99,9 +103,12 @@ pub(crate) async fn node(
 }
 
 fn node_with_services(snapshot: &Snapshot, name: &str, cluster: &str) -> Option<serde_json::Value> {
-    let member = snapshot.member(&name.parse().ok()?)?;
+    let member = snapshot.members().iter().find(|member| is_host_name_of(name, &member.name))?;
     let mut services = BTreeMap::new();
     for service in member.record.services.values() {
+        if member.is_out_of_reach(service) {
+            continue;
+        }
         let instance = Instance { member: member.clone(), service: service.clone() };
         services.insert(&service.id, ServiceRow::new(&instance));
     }

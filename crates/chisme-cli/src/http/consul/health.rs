@@ -15,12 +15,13 @@ use super::check_status::CheckStatus;
 use super::parameters::ConsulQuery;
 use super::rows::{CheckRow, HealthRow};
 use crate::agent::catalog;
+use crate::dns::host_name;
 use crate::http::errors::problem;
 use crate::http::handler_state::HandlerState;
 use crate::http::json_list::{InstanceKey, list};
 #[cfg(test)]
 use crate::http::openapi::responses::{BadQuery, Unavailable};
-use crate::http::service_entries::keys;
+use crate::http::service_entries::Exclusion;
 
 type Answer = Result<Response, catalog::Unavailable>;
 
@@ -36,14 +37,15 @@ struct Selection {
 #[derive(Clone, Copy)]
 enum CheckKey {
     Member(usize),
-    Instance(InstanceKey),
+    Instance(InstanceKey, Option<Exclusion>),
     Registered(usize),
 }
 
 /// Consul-compatible: the instances of a service with their checks.
 ///
 /// Running instances are passing, and those with the status `warning` have a warning. All other
-/// instances, and those of down members, are critical.
+/// instances, and those of down members, are critical. So is an instance that gets no requests,
+/// because it is suspected, is unreachable or has the weight 0.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/health/service/{name}",
     params(("name" = String, Path, description = "The name of the service. It may contain slashes."), ConsulQuery),
@@ -58,12 +60,14 @@ pub(crate) async fn service(
         index_of(&query.select(snapshot, Some(&name)))
     });
     let (index, snapshot) = changed.await?;
-    let keys = keys(&query.select(&snapshot, Some(&name)));
+    let entries = query.select(&snapshot, Some(&name));
+    let keys = entries.iter().map(|entry| (entry.key, entry.exclusion)).collect();
     let registered = CheckRow::registered(&shared.agent);
     let cluster_name = shared.agent.cluster_name.clone();
-    let rows = list(&shared.agent.cluster, snapshot, keys, move |snapshot, key| {
-        let instance = key.instance(snapshot)?;
-        Some(HealthRow::new(&instance, checks_of(&instance, &registered), &cluster_name))
+    let rows = list(&shared.agent.cluster, snapshot, keys, move |snapshot, (key, exclusion)| {
+        let instance = InstanceKey::instance(key, snapshot)?;
+        let checks = checks_of(&instance, exclusion, &registered);
+        Some(HealthRow::new(&instance, checks, &cluster_name))
     });
     Ok(with_index(index, rows))
 }
@@ -103,6 +107,9 @@ pub(crate) async fn node(
     Path(name): Path<String>,
     query: ConsulQuery,
 ) -> Answer {
+    // The member's own name, `name@host`, works too.
+    let name =
+        if name.contains('@') { name.parse().map_or(name, |name| host_name(&name)) } else { name };
     answer(&shared, query, Selection { node: Some(name), ..Selection::default() }).await
 }
 
@@ -119,7 +126,9 @@ async fn answer(shared: &HandlerState, query: ConsulQuery, selection: Selection)
     let rows = list(&shared.agent.cluster, snapshot, keys, move |snapshot, key| {
         let row = match key {
             CheckKey::Member(place) => CheckRow::of_member(&snapshot.members()[place]),
-            CheckKey::Instance(key) => CheckRow::of_instance(&key.instance(snapshot)?),
+            CheckKey::Instance(key, exclusion) => {
+                CheckRow::of_instance(&key.instance(snapshot)?, exclusion)
+            }
             CheckKey::Registered(place) => registered[place].clone(),
         };
         selection.includes(&row).then_some(row)
@@ -140,8 +149,9 @@ fn check_keys(
         }
     }
     for entry in query.select(snapshot, service) {
-        if !has_own_checks(entry.member, &entry.service.id, registered) {
-            keys.push(CheckKey::Instance(entry.key));
+        if entry.exclusion.is_some() || !has_own_checks(entry.member, &entry.service.id, registered)
+        {
+            keys.push(CheckKey::Instance(entry.key, entry.exclusion));
         }
     }
     if query.includes_member(snapshot.local()) {
@@ -151,14 +161,18 @@ fn check_keys(
 }
 
 /// Returns the checks of an instance and of its member. Together they are as bad as the status of the instance.
-fn checks_of(instance: &Instance, registered: &[CheckRow]) -> Vec<CheckRow> {
+fn checks_of(
+    instance: &Instance,
+    exclusion: Option<Exclusion>,
+    registered: &[CheckRow],
+) -> Vec<CheckRow> {
     let Instance { member, service } = instance;
     let mut rows = vec![CheckRow::of_member(member)];
     if member.is_local {
         let own = registered.iter().filter(|row| row.applies_to(&service.id));
         rows.extend(own.cloned());
     }
-    let status = CheckRow::of_instance(instance);
+    let status = CheckRow::of_instance(instance, exclusion);
     let is_unexplained = rows.iter().all(|row| row.status < status.status);
     if is_unexplained || !has_own_checks(member, &service.id, registered) {
         rows.push(status);
@@ -173,7 +187,7 @@ fn has_own_checks(member: &Member, service_id: &str, registered: &[CheckRow]) ->
 impl Selection {
     fn includes(&self, row: &CheckRow) -> bool {
         self.status.is_none_or(|status| row.status == status)
-            && self.node.as_ref().is_none_or(|node| row.node == *node)
+            && self.node.as_ref().is_none_or(|node| row.node.eq_ignore_ascii_case(node))
             && self.service.as_ref().is_none_or(|name| row.service_name.eq_ignore_ascii_case(name))
     }
 }

@@ -6,13 +6,15 @@ use axum::extract::{FromRequestParts, Query};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
-use chisme::{Member, ServiceStatus, Snapshot};
+use chisme::select::Preference;
+use chisme::{Member, Snapshot};
 use chisme_terminal::parse_duration;
 
 use crate::api::service_tags::has_tag;
+use crate::dns::is_host_name_of;
 use crate::http::errors::problem;
 use crate::http::handler_state::HandlerState;
-use crate::http::service_entries::{Entry, entries};
+use crate::http::service_entries::{Entry, entries, mark_exclusions, retain_best};
 
 /// How long a request waits for a change at most. Clients of Consul ask for minutes and accept an earlier answer, and the API
 /// gives each answer up after 25 s.
@@ -20,6 +22,9 @@ const MAX_WAIT: Duration = Duration::from_secs(20);
 
 /// The maximum number of `tag` and `node-meta` parameters together. Each is compared with each instance.
 const MAX_FILTERS: usize = 32;
+
+/// The tags by which `near` sorts if the agent has no `--prefer`.
+const DEFAULT_NEAR_KEYS: [&str; 3] = ["node", "zone", "region"];
 
 /// The query parameters of a Consul request.
 #[derive(Debug, PartialEq, Eq)]
@@ -37,9 +42,12 @@ pub(crate) struct ConsulQuery {
     /// Only instances on members with this tag, such as `zone:eu-1`. May be repeated.
     #[cfg_attr(test, param(rename = "node-meta", value_type = Option<String>))]
     member_tags: Vec<(String, String)>,
-    /// Only running instances, without a warning.
+    /// Only the instances that should get requests, without those that have a warning.
     #[cfg_attr(test, param(rename = "passing", value_type = Option<bool>))]
     only_passing: bool,
+    /// Sorts the instances by their distance from `_agent` or from this node, by the tags of
+    /// `--prefer`, or else by `node,zone,region`.
+    near: Option<String>,
 }
 
 impl ConsulQuery {
@@ -51,6 +59,7 @@ impl ConsulQuery {
             tags: Vec::new(),
             member_tags: Vec::new(),
             only_passing: false,
+            near: None,
         };
         for (key, value) in parameters {
             match key.as_str() {
@@ -59,6 +68,7 @@ impl ConsulQuery {
                 _ if value.is_empty() => {}
                 "index" => query.known = Some(parse_index(&value)?),
                 "wait" => query.wait = parse_wait(&value)?,
+                "near" => query.near = Some(value),
                 "tag" => query.tags.push(value),
                 "node-meta" => {
                     let (key, value) = value.split_once(':').unwrap_or((&value, ""));
@@ -93,13 +103,31 @@ impl ConsulQuery {
     pub(super) fn select<'a>(&self, snapshot: &'a Snapshot, name: Option<&str>) -> Vec<Entry<'a>> {
         let mut entries = entries(snapshot, name);
         entries.retain(|entry| self.includes(entry));
+        mark_exclusions(&mut entries);
+        if self.only_passing {
+            entries.retain(Entry::is_passing);
+            retain_best(&mut entries, &snapshot.preference());
+        }
+        if let Some(near) = self.near(snapshot) {
+            entries.sort_by_cached_key(|entry| near.distance(entry.member));
+        }
         entries
     }
 
-    fn includes(&self, entry: &Entry<'_>) -> bool {
-        if self.only_passing && entry.service.status != ServiceStatus::Running {
-            return false;
+    /// Returns the order that `near` asks for. As in Consul, an unknown node leaves it unchanged.
+    pub(super) fn near(&self, snapshot: &Snapshot) -> Option<Preference> {
+        let origin = match self.near.as_deref()? {
+            "_agent" => snapshot.local(),
+            node => snapshot.members().iter().find(|one| is_host_name_of(node, &one.name))?,
+        };
+        let mut keys = snapshot.preference().keys().to_vec();
+        if keys.is_empty() {
+            keys = DEFAULT_NEAR_KEYS.map(String::from).into();
         }
+        Some(Preference::near(origin, keys))
+    }
+
+    fn includes(&self, entry: &Entry<'_>) -> bool {
         self.includes_member(entry.member)
             && self.tags.iter().all(|tag| has_tag(entry.service, tag))
     }
@@ -148,7 +176,30 @@ impl FromRequestParts<HandlerState> for ConsulQuery {
 
 #[cfg(test)]
 mod tests {
+    use chisme::{Reachability, Record, Service, ServiceStatus};
+
     use super::*;
+    use crate::http::service_entries::Exclusion;
+
+    #[test]
+    fn passing_agrees_with_the_checks_of_the_full_list() {
+        let warning = Service::new("web", 80).status(ServiceStatus::Warning);
+        let services = [warning, Service::new("web", 80), Service::new("web", 80).weight(0)];
+        let mut members = Vec::new();
+        for (number, service) in services.into_iter().enumerate() {
+            let mut member = Member::started(&format!("n{number}@h"), 1);
+            member.record = Record::default().with_service(service).into();
+            members.push(member);
+        }
+        members[1].reachability = Reachability::Unreachable;
+        let snapshot = Snapshot::new(members.remove(0), members);
+        let mut query = ConsulQuery::parse(Vec::new(), "dc1").expect("valid");
+        let all = query.select(&snapshot, Some("web"));
+        let exclusions: Vec<_> = all.iter().map(|entry| entry.exclusion).collect();
+        assert_eq!(exclusions, [None, Some(Exclusion::Unreachable), Some(Exclusion::NoWeight)]);
+        query.only_passing = true;
+        assert!(query.select(&snapshot, Some("web")).is_empty());
+    }
 
     fn parse(text: &str) -> Result<ConsulQuery, String> {
         let uri = format!("/?{text}").parse().expect("an address");
@@ -168,6 +219,7 @@ mod tests {
             tags: vec!["a".to_owned(), "b=c".to_owned()],
             member_tags: vec![("zone".to_owned(), "eu-1".to_owned())],
             only_passing: true,
+            near: None,
         };
         assert_eq!(query, Ok(expected));
         for long in ["wait=120000ms", "wait=1m0s", "wait=0s", "wait=", "index=&cached="] {

@@ -19,6 +19,8 @@ use super::definition::{EXTRA_PREFIX, TAG_OVERRIDE_KEY, TAGGED_ADDRESSES_KEY};
 use crate::agent::desired::record::FAILURE_KEY;
 use crate::agent::state::AgentState;
 use crate::api::service_tags::tags;
+use crate::dns::host_name;
+use crate::http::service_entries::Exclusion;
 
 /// The response of `/v1/agent/self`.
 #[derive(Debug, Serialize)]
@@ -138,7 +140,7 @@ pub(super) struct CatalogRow {
     /// The member, `name@host`.
     #[serde(rename = "ID")]
     id: String,
-    /// The member, `name@host`.
+    /// The member as a host name, `name.host`, which resolves below `node.DOMAIN`.
     node: String,
     address: String,
     /// The name of the cluster.
@@ -175,7 +177,7 @@ impl NodeRow {
         }
         Self {
             id: member.name.to_string(),
-            node: member.name.to_string(),
+            node: host_name(&member.name),
             address: address(member),
             datacenter: cluster.to_owned(),
             tagged_addresses,
@@ -190,7 +192,7 @@ impl MemberRow {
         let mut tags = member.record.tags.to_map();
         tags.insert("dc".to_owned(), cluster.to_owned());
         Self {
-            name: member.name.to_string(),
+            name: host_name(&member.name),
             addr: addr.map(|addr| addr.ip().to_string()).unwrap_or_default(),
             port: addr.map_or(0, |addr| addr.port()),
             tags,
@@ -206,14 +208,17 @@ impl MemberRow {
 impl ServiceRow {
     pub(super) fn new(instance: &Instance) -> Self {
         let service = &instance.service;
-        let ip = instance.ips().first().map(ToString::to_string);
+        let address = match instance.ips().first() {
+            Some(ip) => ip.to_string(),
+            None => instance.host_name().unwrap_or_default().to_owned(),
+        };
         let tagged = service.metadata.get(TAGGED_ADDRESSES_KEY);
         Self {
             id: service.id.clone(),
             service: service.name.clone(),
             tags: tags(service),
             meta: metadata(service),
-            address: ip.unwrap_or_else(|| service.address.clone()),
+            address,
             tagged_addresses: tagged
                 .and_then(|json| serde_json::from_str(json).ok())
                 .unwrap_or_default(),
@@ -248,7 +253,7 @@ impl CheckRow {
             false => (CheckStatus::Critical, "Agent not live or unreachable"),
         };
         Self {
-            node: member.name.to_string(),
+            node: host_name(&member.name),
             check_id: "serfHealth".to_owned(),
             name: "Serf Health Status".to_owned(),
             status,
@@ -257,17 +262,20 @@ impl CheckRow {
         }
     }
 
-    /// Returns a check with the status of an instance.
-    pub(super) fn of_instance(instance: &Instance) -> Self {
+    /// Returns a check with the status of an instance. It is critical if the instance is excluded,
+    /// because proxies such as Traefik filter the whole list by its checks.
+    pub(super) fn of_instance(instance: &Instance, exclusion: Option<Exclusion>) -> Self {
         let service = &instance.service;
         let status = match service.status {
+            _ if exclusion.is_some() => CheckStatus::Critical,
             ServiceStatus::Running => CheckStatus::Passing,
             ServiceStatus::Warning => CheckStatus::Warning,
             _ => CheckStatus::Critical,
         };
         let failure = service.metadata.get(FAILURE_KEY).filter(|_| status != CheckStatus::Passing);
+        let failure = exclusion.map(Exclusion::reason).or(failure);
         Self {
-            node: instance.member.name.to_string(),
+            node: host_name(&instance.member.name),
             check_id: format!("service:{}", service.id),
             name: "status".to_owned(),
             status,
@@ -284,7 +292,7 @@ impl CheckRow {
         let mut rows = Vec::new();
         for (service, check) in agent.registry.state().checks() {
             rows.push(Self {
-                node: agent.cluster.name().to_string(),
+                node: host_name(agent.cluster.name()),
                 check_id: check.definition.id.clone(),
                 name: check.definition.name.clone(),
                 status: check.result.health.into(),

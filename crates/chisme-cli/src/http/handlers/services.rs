@@ -21,7 +21,7 @@ use crate::http::openapi::responses::{
 /// The maximum length of the owner of a lease in bytes. The agent saves each owner for its next start.
 pub(super) const MAX_OWNER_BYTES: usize = 256;
 
-/// List the service instances of all members that are up, in any status.
+/// List the service instances of all members in any status, including those of down members.
 ///
 /// This is the node's raw view, for operators. It is also available while the agent is joining.
 #[cfg_attr(test, utoipa::path(
@@ -29,7 +29,7 @@ pub(super) const MAX_OWNER_BYTES: usize = 256;
     responses((status = 200, description = "The instances", body = Vec<chisme::json::Instance>)),
 ))]
 pub(crate) async fn services(State(shared): State<HandlerState>) -> Response {
-    let snapshot = shared.agent.cluster.snapshot();
+    let snapshot = shared.agent.catalog.overview();
     let mut keys = Vec::new();
     for instances in snapshot.services().values() {
         keys.extend(InstanceKey::find_all(&snapshot, instances));
@@ -37,9 +37,10 @@ pub(crate) async fn services(State(shared): State<HandlerState>) -> Response {
     list(&shared.agent.cluster, snapshot, keys, |snapshot, key| key.instance(snapshot))
 }
 
-/// List the running instances of a service.
+/// List the instances of a service that should get requests.
 ///
-/// Local instances come first, then the others in random order, with those that may not respond last. While the agent is
+/// Suspected and unreachable instances are left out, unless they are more than half, and `--prefer`
+/// applies. Local instances come first, then the others in random order. While the agent is
 /// joining, the status is 503. While it is cut off, the response has the last known instances.
 #[cfg_attr(test, utoipa::path(
     get, path = "/v1/instances/{name}",
@@ -57,7 +58,7 @@ pub(crate) async fn instances(
     let mut instances = snapshot.instances(&name);
     // The same order as `Cluster::instances`, which would take another snapshot.
     instances.shuffle(&mut rand::rng());
-    instances.sort_by_key(|one| (!one.member.is_local, one.is_in_doubt()));
+    instances.sort_by_key(|one| !one.member.is_local);
     let keys = InstanceKey::find_all(&snapshot, &instances);
     list(&shared.agent.cluster, snapshot, keys, |snapshot, key| key.instance(snapshot))
 }

@@ -3,7 +3,7 @@
 //! ```ignore
 //! let _registered = cluster.register(Service::new("cache", 9000)).await?;
 //! // All nodes must know this cache by the same address, so do not use 0.0.0.0.
-//! let me = cluster.instances("cache")[0].addr().expect("it has a port");
+//! let me = cluster.running_instances("cache")[0].addr().expect("it has a port");
 //! let peers = Peers { cluster, service: "cache".to_owned() };
 //! let cache = Groupcache::builder(me.into(), loader).service_discovery(peers).build();
 //! ```
@@ -27,7 +27,7 @@ impl ServiceDiscovery for Peers {
         &self,
     ) -> Result<HashSet<GroupcachePeer>, Box<dyn Error + Send + Sync>> {
         let mut peers = HashSet::new();
-        for instance in self.cluster.instances(&self.service) {
+        for instance in self.cluster.running_instances(&self.service) {
             // A cache knows itself.
             if !instance.member.is_local {
                 peers.extend(instance.addr().map(GroupcachePeer::from));

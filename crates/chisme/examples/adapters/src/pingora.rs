@@ -14,7 +14,7 @@ use pingora_error::Result;
 use pingora_load_balancing::Backend;
 use pingora_load_balancing::discovery::ServiceDiscovery;
 
-/// The running instances of a service.
+/// The instances of a service that should get requests.
 pub struct Instances {
     pub cluster: Cluster,
     pub service: String,
@@ -24,19 +24,10 @@ pub struct Instances {
 impl ServiceDiscovery for Instances {
     async fn discover(&self) -> Result<(BTreeSet<Backend>, HashMap<u64, bool>)> {
         let mut backends = BTreeSet::new();
-        let mut has_unsuspected = false;
         for instance in self.cluster.instances(&self.service) {
-            // Those on suspected members come last. They may not answer, so they are only used if there are no others.
-            if instance.is_in_doubt() && has_unsuspected {
-                break;
-            }
-            // If all weights were 0, the load balancer would panic.
-            let weight = usize::from(instance.service.weight);
-            if let Some(addr) = instance.addr()
-                && weight > 0
-            {
+            if let Some(addr) = instance.addr() {
+                let weight = usize::from(instance.service.weight);
                 backends.insert(Backend::new_with_weight(&addr.to_string(), weight)?);
-                has_unsuspected |= !instance.is_in_doubt();
             }
         }
         Ok((backends, HashMap::new()))

@@ -65,7 +65,7 @@ impl Driver for ClusterDriver {
 
     /// Returns how many servers answer a question to all.
     async fn num_serv(&self, _: &str) -> Result<u16, PublishError> {
-        let servers = self.cluster.instances(&self.service).len();
+        let servers = self.cluster.running_instances(&self.service).len();
         Ok(u16::try_from(servers).unwrap_or(u16::MAX))
     }
 }

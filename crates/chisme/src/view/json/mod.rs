@@ -61,6 +61,9 @@ pub struct Member {
     pub session: String,
     /// Whether the member is the queried node.
     pub local: bool,
+    /// Whether the member is another node on the host of the queried node. Present only if true.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub same_host: bool,
     /// The smoothed round-trip time to the member in microseconds, if known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "utoipa", schema(nullable = false))]
@@ -123,7 +126,7 @@ pub struct Instance {
     /// The member, `name@host`.
     pub node: String,
     /// The addresses of the service: its own or those of the member, with its port. Empty if it has no port, or if
-    /// `service.address` is a host name.
+    /// `service.address` is a host name or a loopback address of another host.
     #[cfg_attr(feature = "utoipa", schema(value_type = Vec<String>))]
     pub addrs: Vec<SocketAddr>,
     /// Whether the instance is on the queried node.
@@ -175,6 +178,7 @@ impl Member {
             since: humantime::format_rfc3339_millis(member.since).to_string(),
             session: member.session.to_string(),
             local: member.is_local,
+            same_host: member.is_on_this_host && !member.is_local,
             rtt_us: member.rtt().map(|rtt| u64::try_from(rtt.as_micros()).unwrap_or(u64::MAX)),
             record_unknown: !member.is_record_known,
             tags: BTreeMap::new(),
@@ -231,6 +235,7 @@ impl TryFrom<Member> for crate::Member {
             is_forgotten: json.forgotten,
             down_cause,
             is_local: json.local,
+            is_on_this_host: json.local || json.same_host,
             record: Arc::new(record),
             is_record_known: !json.record_unknown,
             ..member

@@ -21,7 +21,7 @@ async fn all_instances_name_the_owner_that_clients_select() {
     let service = Some(Service::new("carts", 80).id("carts-c"));
     lab.start("c", &Spec { service, ..Spec::instance(3) }).await;
     sleep(secs(5)).await;
-    let instances = lab.processes["a"].cluster.instances("carts");
+    let instances = lab.processes["a"].cluster.running_instances("carts");
     for key in 0..KEYS {
         let selected = &select::owner(&instances, [key]).expect("three run").member.name;
         assert_eq!(lab.owners_of(key), [selected.host()]);

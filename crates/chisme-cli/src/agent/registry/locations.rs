@@ -1,0 +1,96 @@
+//! Keeps one task running for each service whose location is in question, and has their results.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use chisme::{Cluster, MAX_RECORD_BYTES, Record};
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+
+use crate::agent::checks::location::{is_in_container, locate, translated_address};
+use crate::agent::checks::tcp::Dialer;
+use crate::agent::desired::change::MAX_CHECKS;
+use crate::agent::desired::record::has_own_address;
+
+/// The id and the port of a service.
+type Key = (String, u16);
+
+pub(super) struct Locations {
+    cluster: Cluster,
+    dialer: Dialer,
+    services: BTreeMap<Key, Location>,
+    sender: mpsc::Sender<(Key, Option<IpAddr>)>,
+    reports: mpsc::Receiver<(Key, Option<IpAddr>)>,
+}
+
+struct Location {
+    /// The advertised address, if the service answers only there.
+    address: Option<IpAddr>,
+    /// Dropping it ends the tests.
+    task: JoinSet<()>,
+}
+
+impl Locations {
+    pub(super) fn new(cluster: Cluster, dialer: Dialer) -> Self {
+        let (sender, reports) = mpsc::channel(MAX_CHECKS);
+        Self { cluster, dialer, services: BTreeMap::new(), sender, reports }
+    }
+
+    /// Starts the tests of the new services in a record, and stops those of the removed ones.
+    pub(super) fn follow(&mut self, record: impl FnOnce() -> Record) {
+        let mut old = std::mem::take(&mut self.services);
+        if translated_address(self.cluster.snapshot().local()).is_none() || !is_in_container() {
+            return;
+        }
+        for service in record().services.values() {
+            if has_own_address(service) || service.port == 0 {
+                continue;
+            }
+            let key = (service.id.clone(), service.port);
+            let mut location = old.remove(&key);
+            if !service.status.accepts_requests() {
+                // The service was found beside the agent, but may have moved since.
+                location.take_if(|location| location.task.try_join_next().is_some());
+            }
+            let location = location.unwrap_or_else(|| self.start(key.clone()));
+            self.services.insert(key, location);
+        }
+    }
+
+    /// Waits until the location of a service has changed. Cancel safe.
+    pub(super) async fn changed(&mut self) {
+        let (key, address) = self.reports.recv().await.expect("this has a sender");
+        if let Some(location) = self.services.get_mut(&key) {
+            location.address = address;
+        }
+    }
+
+    /// Adds the addresses that were found to a record, as far as they fit.
+    pub(super) fn add_to(&self, mut record: Record) -> Record {
+        let mut room = MAX_RECORD_BYTES.saturating_sub(record.encoded_len());
+        for ((id, port), location) in &self.services {
+            let Some(address) = location.address.map(|ip| ip.to_string()) else { continue };
+            if let Some(service) = record.services.get(id)
+                && !has_own_address(service)
+                && service.port == *port
+                && let Some(rest) = room.checked_sub(address.len())
+            {
+                room = rest;
+                record.services.insert(service.clone().address(&address));
+            }
+        }
+        record
+    }
+
+    fn start(&self, key: Key) -> Location {
+        let port = key.1;
+        let sender = self.sender.clone();
+        let report = move |address| {
+            let (sender, key) = (sender.clone(), key.clone());
+            async move { _ = sender.send((key, address)).await }
+        };
+        let mut task = JoinSet::new();
+        task.spawn(locate(self.cluster.clone(), self.dialer.clone(), port, report));
+        Location { address: None, task }
+    }
+}

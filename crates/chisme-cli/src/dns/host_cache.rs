@@ -1,0 +1,132 @@
+//! Resolves the host names that services have as their addresses, when a query needs them.
+//!
+//! Stub resolvers and dnsmasq do not follow a CNAME, so the answer must contain the addresses.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use chisme::seed::{Resolver, SeedError};
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::time::timeout;
+
+/// How long the result of a lookup is used.
+const RESULT_LIFETIME: Duration = Duration::from_secs(5);
+
+/// How long a query waits for its lookups. Stub resolvers retry after five seconds.
+const MAX_WAIT: Duration = Duration::from_secs(2);
+
+const MAX_HOSTS: usize = 1_024;
+const MAX_LOOKUPS: usize = 32;
+
+/// The last addresses of each host name.
+pub(super) struct HostCache {
+    resolver: Resolver,
+    runtime: Handle,
+    hosts: Arc<Mutex<BTreeMap<String, Host>>>,
+    lookups: Arc<Semaphore>,
+}
+
+struct Host {
+    ips: Vec<IpAddr>,
+    /// When the last lookup began.
+    started: Instant,
+    /// Closed when that lookup has ended.
+    lookup: watch::Receiver<()>,
+    /// Whether queries wait for that lookup.
+    is_awaited: bool,
+    /// Whether the name server has answered that lookup.
+    is_answered: bool,
+}
+
+/// The lookups whose results could improve an answer.
+#[derive(Default)]
+pub(super) struct Pending(Vec<watch::Receiver<()>>);
+
+impl HostCache {
+    pub(super) fn new(resolver: Resolver, runtime: Handle) -> Self {
+        let lookups = Arc::new(Semaphore::new(MAX_LOOKUPS));
+        Self { resolver, runtime, hosts: Arc::default(), lookups }
+    }
+
+    /// Returns the last known addresses of a host, and starts a lookup if they are old. Adds the
+    /// lookup to `pending` if the query should wait for it.
+    pub(super) fn addresses(&self, name: &str, pending: &mut Pending) -> Vec<IpAddr> {
+        let mut hosts = self.hosts.lock();
+        if hosts.get(name).is_none_or(Host::is_outdated)
+            && let Ok(permit) = Arc::clone(&self.lookups).try_acquire_owned()
+        {
+            let old = hosts.remove(name);
+            let is_awaited = old.as_ref().is_none_or(Host::is_worth_waiting_for);
+            let ips = old.map(|host| host.ips).unwrap_or_default();
+            if hosts.len() >= MAX_HOSTS {
+                hosts.retain(|_, host| !host.is_outdated());
+            }
+            if hosts.len() < MAX_HOSTS {
+                let (started, lookup) = (Instant::now(), self.look_up(name.to_owned(), permit));
+                let host = Host { ips, started, lookup, is_awaited, is_answered: false };
+                hosts.insert(name.to_owned(), host);
+            }
+        }
+        let Some(host) = hosts.get(name) else { return Vec::new() };
+        if host.is_awaited && host.is_resolving() && host.started.elapsed() < MAX_WAIT {
+            pending.0.push(host.lookup.clone());
+        }
+        host.ips.clone()
+    }
+
+    fn look_up(&self, name: String, permit: OwnedSemaphorePermit) -> watch::Receiver<()> {
+        let (running, lookup) = watch::channel(());
+        let resolver = self.resolver.clone();
+        let hosts = Arc::clone(&self.hosts);
+        self.runtime.spawn(async move {
+            let ips = match timeout(RESULT_LIFETIME, resolver.addresses(&name)).await {
+                Ok(Ok(ips)) => ips,
+                Ok(Err(SeedError::NoSuchName | SeedError::NoData)) => Vec::new(),
+                // An outage is no reason to forget the last addresses (RFC 8767).
+                Ok(Err(_)) | Err(_) => return,
+            };
+            if let Some(host) = hosts.lock().get_mut(&name) {
+                host.ips = ips;
+                host.is_answered = true;
+            }
+            drop((running, permit));
+        });
+        lookup
+    }
+}
+
+impl Host {
+    fn is_resolving(&self) -> bool {
+        self.lookup.has_changed().is_ok()
+    }
+
+    fn is_outdated(&self) -> bool {
+        !self.is_resolving() && self.started.elapsed() >= RESULT_LIFETIME
+    }
+
+    /// Returns whether queries should wait for the next lookup. A name that is in constant use, or
+    /// whose name server fails, is refreshed in the background.
+    fn is_worth_waiting_for(&self) -> bool {
+        self.is_answered && self.started.elapsed() >= 2 * RESULT_LIFETIME
+    }
+}
+
+impl Pending {
+    pub(super) const fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Waits until the lookups have ended, or for [`MAX_WAIT`].
+    pub(super) async fn wait(self) {
+        let ended = async {
+            for mut lookup in self.0 {
+                _ = lookup.changed().await;
+            }
+        };
+        _ = timeout(MAX_WAIT, ended).await;
+    }
+}

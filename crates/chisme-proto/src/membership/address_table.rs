@@ -1,0 +1,232 @@
+//! The evidence about the addresses of one member, and the addresses that follow from it for users.
+//!
+//! A row changes only by an answer or by a failed test. Age alone ends no evidence.
+//! `path::address_tests` schedules the tests.
+
+use std::net::SocketAddr;
+
+use crate::{Endpoints, Instant, Reachability};
+
+/// A member names up to six addresses, and may answer at a few translated ones.
+const MAX_ROWS: usize = 10;
+
+/// The addresses of a member that have answered, or have failed a test.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct AddressTable {
+    rows: Vec<Row>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Row {
+    addr: SocketAddr,
+    /// When the member last answered there.
+    answered: Option<Instant>,
+    /// When the address first failed a test after that.
+    failed: Option<Instant>,
+}
+
+impl AddressTable {
+    pub(super) const EMPTY: &Self = &Self { rows: Vec::new() };
+
+    pub(crate) fn note_answer(&mut self, addr: SocketAddr, now: Instant) {
+        *self.row_mut(addr) = Row { addr, answered: Some(now), failed: None };
+    }
+
+    pub(super) fn note_failure(&mut self, addr: SocketAddr, now: Instant) {
+        self.row_mut(addr).failed.get_or_insert(now);
+    }
+
+    /// Drops the rows of the addresses that a member has given up.
+    pub(super) fn follow_move(&mut self, old: &Endpoints, new: &Endpoints) {
+        let worked = self.working().next().is_some();
+        self.rows.retain(|row| !old.contains(row.addr) || new.contains(row.addr));
+        if worked && self.working().next().is_none() {
+            // The remaining failures say nothing about the new addresses.
+            self.rows.clear();
+        }
+    }
+
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.rows.is_empty()
+    }
+
+    /// Returns the addresses that have answered, and have not failed a test since.
+    pub(crate) fn working(&self) -> impl Iterator<Item = SocketAddr> {
+        self.rows.iter().filter(|row| row.failed.is_none()).map(|row| row.addr)
+    }
+
+    pub(crate) fn has_row(&self, addr: SocketAddr) -> bool {
+        self.row(addr).is_some()
+    }
+
+    pub(crate) fn works(&self, addr: SocketAddr) -> bool {
+        self.row(addr).is_some_and(|row| row.failed.is_none())
+    }
+
+    pub(crate) fn has_failed(&self, addr: SocketAddr) -> bool {
+        self.row(addr).is_some_and(|row| row.failed.is_some())
+    }
+
+    pub(crate) fn has_answered_since(&self, addr: SocketAddr, time: Instant) -> bool {
+        self.row(addr).is_some_and(|row| row.answered >= Some(time))
+    }
+
+    /// Returns when an address that used to work last failed.
+    pub(crate) fn last_loss(&self) -> Option<Instant> {
+        let lost = self.rows.iter().filter(|row| row.answered.is_some());
+        lost.filter_map(|row| row.failed).max()
+    }
+
+    pub(super) fn reachability(&self, named: &Endpoints) -> Reachability {
+        if self.working().next().is_some() {
+            return Reachability::Reachable;
+        }
+        if !self.is_empty() {
+            return Reachability::Unreachable;
+        }
+        if named.all().count() > 1 { Reachability::Unverified } else { Reachability::Reachable }
+    }
+
+    /// Returns the endpoints of a member with services. The first one of each family is where its
+    /// services are offered, and the other named addresses follow as fallbacks.
+    pub(super) fn offered(&self, named: &Endpoints) -> Endpoints {
+        let best = self.best(named);
+        let mut offered = Endpoints::default();
+        for addr in named.all() {
+            if best.contains(&addr) && offered.of_family(addr).is_none() {
+                offered.set(addr);
+            }
+        }
+        if offered.is_empty() {
+            // An address that the member does not name is floating or translated.
+            let Some(&unnamed) = best.first() else { return *named };
+            offered.set(unnamed);
+        }
+        for addr in named.all() {
+            offered.add_last(addr);
+        }
+        offered
+    }
+
+    /// Returns the endpoints of a member without services: as it names them, unless the first one
+    /// has failed and another one works.
+    pub(super) fn listed(&self, named: &Endpoints) -> Endpoints {
+        let mut listed = *named;
+        if named.all().next().is_some_and(|first| self.has_failed(first))
+            && let Some(working) = named.all().find(|addr| self.works(*addr))
+        {
+            listed.put_first(working);
+        }
+        listed
+    }
+
+    /// Returns the addresses that work, or else the named ones that worked last. Any other address
+    /// may belong to another host by now.
+    fn best(&self, named: &Endpoints) -> Vec<SocketAddr> {
+        let working: Vec<SocketAddr> = self.working().collect();
+        if !working.is_empty() {
+            return working;
+        }
+        let last_loss = self.last_loss();
+        let lost = self.rows.iter().filter(|row| row.answered.is_some() && row.failed == last_loss);
+        lost.map(|row| row.addr).filter(|addr| named.contains(*addr)).collect()
+    }
+
+    fn row(&self, addr: SocketAddr) -> Option<&Row> {
+        self.rows.iter().find(|row| row.addr == addr)
+    }
+
+    /// Returns the row of an address. A new row may replace the one with the oldest answer.
+    fn row_mut(&mut self, addr: SocketAddr) -> &mut Row {
+        if let Some(place) = self.rows.iter().position(|row| row.addr == addr) {
+            return &mut self.rows[place];
+        }
+        if self.rows.len() == MAX_ROWS
+            && let Some(oldest) = (0..MAX_ROWS).min_by_key(|&place| self.rows[place].answered)
+        {
+            self.rows.remove(oldest);
+        }
+        self.rows.reserve_exact(1);
+        self.rows.push(Row { addr, answered: None, failed: None });
+        self.rows.last_mut().expect("a row was just added")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn addr(text: &str) -> SocketAddr {
+        SocketAddr::new(text.parse().expect("an address"), 4747)
+    }
+
+    fn named(all: &[&str]) -> Endpoints {
+        let mut endpoints = Endpoints::default();
+        for text in all {
+            endpoints.add(addr(text));
+        }
+        endpoints
+    }
+
+    fn offered(table: &AddressTable, named: &Endpoints) -> Vec<String> {
+        table.offered(named).iter().map(|addr| addr.ip().to_string()).collect()
+    }
+
+    fn at(nanos: u64) -> Instant {
+        Instant::from_nanos(nanos)
+    }
+
+    #[test]
+    fn named_address_wins_over_a_translated_one() {
+        let named = named(&["10.0.0.1", "10.1.0.1"]);
+        let mut table = AddressTable::default();
+        table.note_answer(addr("192.0.2.1"), at(1));
+        assert_eq!(offered(&table, &named), ["192.0.2.1"]);
+        table.note_failure(addr("192.0.2.1"), at(1));
+        assert_eq!(offered(&table, &named), ["10.0.0.1"]);
+        table.note_answer(addr("192.0.2.1"), at(1));
+        table.note_answer(addr("10.1.0.1"), at(2));
+        assert_eq!(offered(&table, &named), ["10.1.0.1"]);
+        table.note_answer(addr("10.0.0.1"), at(3));
+        assert_eq!(offered(&table, &named), ["10.0.0.1"]);
+    }
+
+    #[test]
+    fn unreachable_member_keeps_the_addresses_that_worked_last() {
+        let named = named(&["10.0.0.1", "fd00::1", "10.1.0.1"]);
+        let mut table = AddressTable::default();
+        assert_eq!(table.reachability(&named), Reachability::Unverified);
+        table.note_answer(addr("10.1.0.1"), at(1));
+        table.note_answer(addr("fd00::1"), at(1));
+        table.note_failure(addr("10.0.0.1"), at(2));
+        assert_eq!(offered(&table, &named), ["10.1.0.1", "fd00::1"]);
+
+        table.note_failure(addr("fd00::1"), at(3));
+        assert_eq!(offered(&table, &named), ["10.1.0.1"]);
+        table.note_failure(addr("10.1.0.1"), at(4));
+        table.note_failure(addr("fd00::1"), at(4));
+        assert_eq!(offered(&table, &named), ["10.1.0.1"]);
+        assert_eq!(table.reachability(&named), Reachability::Unreachable);
+    }
+
+    #[test]
+    fn move_does_not_make_a_member_unreachable() {
+        let (old, new) = (named(&["10.0.0.1", "fd00::1"]), named(&["10.0.0.2", "fd00::1"]));
+        let mut table = AddressTable::default();
+        table.note_answer(addr("10.0.0.1"), at(1));
+        table.note_failure(addr("fd00::1"), at(2));
+        table.follow_move(&old, &new);
+        assert_eq!(table.reachability(&new), Reachability::Unverified);
+    }
+
+    #[test]
+    fn table_is_bounded() {
+        let mut table = AddressTable::default();
+        table.note_answer(addr("10.0.0.1"), at(1));
+        for port in 1..100 {
+            table.note_failure(SocketAddr::from(([192, 0, 2, 1], port)), at(2));
+        }
+        assert_eq!(table.rows.len(), MAX_ROWS);
+        assert!(table.works(addr("10.0.0.1")));
+    }
+}

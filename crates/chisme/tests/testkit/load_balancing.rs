@@ -1,0 +1,90 @@
+//! Which instances get requests while the network has faults.
+
+use chisme::testing::Network;
+use chisme::{Cluster, Service, select};
+use chisme_sim::{millis, secs, seeds};
+use tokio::time::sleep;
+
+use crate::{HOSTS, node};
+
+async fn start_all(network: &Network) -> Vec<Cluster> {
+    let mut nodes = Vec::new();
+    for host in HOSTS {
+        let builder = node(host, network.host(host)).service(Service::new("web", 80));
+        nodes.push(builder.start().await.expect("it starts"));
+    }
+    sleep(secs(5)).await;
+    nodes
+}
+
+#[tokio::test(start_paused = true)]
+async fn packet_loss_empties_no_answer_and_keeps_the_load_even() {
+    for seed in seeds(5) {
+        let network = Network::new(seed);
+        let _servers = start_all(&network).await;
+        let client = node("client", network.host("client")).start().await.expect("it starts");
+        sleep(secs(5)).await;
+        network.loss(0.3);
+        let mut load = [0.0; HOSTS.len()];
+        let mut smallest = HOSTS.len();
+        for _ in 0..6_000 {
+            let instances = client.instances("web");
+            assert!(!instances.is_empty(), "seed {seed}");
+            smallest = smallest.min(instances.len());
+            for instance in &instances {
+                let place = HOSTS.iter().position(|host| *host == instance.member.name.host());
+                load[place.expect("a server")] += 1.0 / instances.len() as f64;
+            }
+            sleep(millis(100)).await;
+        }
+        let shares = load.map(|requests| requests / 1_200.0);
+        println!("seed {seed}: smallest answer {smallest}, load to the mean {shares:.3?}");
+        assert!(shares.iter().all(|share| (0.9..1.1).contains(share)), "seed {seed}: {shares:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn unreachable_instance_gets_no_requests_and_keeps_its_keys() {
+    let network = Network::new(1);
+    let nodes = start_all(&network).await;
+    let owners = |cluster: &Cluster| {
+        let running = cluster.running_instances("web");
+        let owner = |key: u8| select::owner(&running, [key]).expect("some").member.name.clone();
+        (0..100).map(owner).collect::<Vec<_>>()
+    };
+    let before = owners(&nodes[0]);
+    network.partition(&["a"], &["e"]);
+    sleep(secs(20)).await;
+    assert_eq!(hosts(&nodes[0]), "abcd");
+    assert_eq!(hosts(&nodes[1]), "abcde");
+    assert_eq!(owners(&nodes[0]), before);
+
+    // With three of five in doubt, the fault is more likely the caller's.
+    network.partition(&["a"], &["c", "d"]);
+    sleep(secs(20)).await;
+    assert_eq!(hosts(&nodes[0]), "abcde");
+}
+
+#[tokio::test(start_paused = true)]
+async fn preference_narrows_the_instances_and_moves_no_keys() {
+    let network = Network::new(1);
+    let nodes = start_all(&network).await;
+    let builder = node("client", network.host("client")).tag("zone", "eu").prefer(["zone"]);
+    let client = builder.start().await.expect("it starts");
+    sleep(secs(5)).await;
+    let mut watch = client.watch("web");
+    assert_eq!(watch.next().await.expect("it runs").len(), 5);
+
+    nodes[2].set_tags([("zone", "eu")]).await.expect("it fits");
+    assert_eq!(watch.next().await.expect("it runs").len(), 1);
+    assert_eq!(hosts(&client), "c");
+    assert_eq!(client.running_instances("web").len(), 5);
+}
+
+/// Returns the hosts of the instances that get requests, such as `abc`.
+fn hosts(cluster: &Cluster) -> String {
+    let instances = cluster.instances("web");
+    let mut hosts: Vec<&str> = instances.iter().map(|one| one.member.name.host()).collect();
+    hosts.sort_unstable();
+    hosts.concat()
+}
