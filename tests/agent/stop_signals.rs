@@ -80,3 +80,15 @@ fn background_agent_outlives_its_shell_and_reloads() {
     until("it has reloaded", || has_logged("SIGHUP: no changes"));
     n1.run(&["leave", "--node", "n2"]).expect_success();
 }
+
+#[test]
+fn agent_leaves_when_its_stdin_closes_if_it_is_told_to() {
+    let loopback = Loopback::new();
+    // The harness gives each agent an empty standard input.
+    let mut stays = Spec::named("n1").no_seeds().bind(&loopback.at(1)).start_ready();
+    let spec = Spec::named("n2").no_seeds().bind(&loopback.at(2));
+    let ended = spec.args(&["--exit-on-stdin-close", "true"]).run();
+    assert_eq!(ended.status, Some(0), "{ended}");
+    assert!(ended.stderr.contains("leaving the cluster: standard input was closed"), "{ended}");
+    assert!(stays.is_running());
+}

@@ -73,9 +73,9 @@ fn invalid_seeds_and_addresses_are_rejected() {
         run.expect_refused(&[&format!("{seed:?}")]);
     }
     for flag in ["--bind", "--advertise", "--dns-server"] {
-        with_cookie(&["--sname", "n1", flag, "somewhere"])
+        with_cookie(&["--sname", "n1", flag, "some where"])
             .run()
-            .expect_refused(&["somewhere", flag]);
+            .expect_refused(&["some where", flag]);
     }
     with_cookie(&["--sname", "n1", "--bind", "198.51.100.7"]).run().expect_refused(&[&format!(
         "this host has no address 198.51.100.7; it has {INTERFACE} (127.0.0.1)"

@@ -6,6 +6,7 @@ mod member_limit;
 mod name_conflict;
 mod pubsub;
 mod readiness;
+mod seed_sources;
 mod tags_and_services;
 
 /// These tests need network namespaces or libfaketime.

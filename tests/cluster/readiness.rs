@@ -1,10 +1,13 @@
 //! An agent is ready when it has joined, or when it has evidence that it is the first node.
 
+use std::io::Read;
+use std::net::{TcpListener, TcpStream};
+
 use crate::harness::http::Api;
 use crate::harness::{Agent, Loopback, Spec, secs, until, whenever_until};
 
 /// Returns whether the agent is ready, and why.
-fn readiness(agent: &Agent) -> (bool, String) {
+pub(super) fn readiness(agent: &Agent) -> (bool, String) {
     let answer = Api::of(agent.dir()).get("/ready");
     (answer.status == 200, answer.json()["reason"].as_str().expect("a reason").to_owned())
 }
@@ -14,14 +17,26 @@ fn agent_with_silent_seeds_is_first_unless_it_requires_them() {
     let loopback = Loopback::new();
     let spec = |host| Spec::named(&format!("n{host}")).bind(&loopback.at(host));
     let seed = loopback.at(9);
+    // A closed port would be an answer.
+    let silent = TcpListener::bind(&seed).expect("the address is ours");
     let strict = spec(1).seeds(&[&seed]).args(&["--require-seeds", "true"]).start_ready();
     let lenient = spec(2).seeds(&[&seed]).start_ready();
     until("the lenient agent is ready", || readiness(&lenient).0);
     whenever_until("the strict agent is not ready", secs(3), || !readiness(&strict).0);
     assert!(readiness(&strict).1.contains("none of them has answered"));
 
+    drop(silent);
     let _seed = spec(9).seeds(&[&loopback.at(1)]).start_ready();
     until("the strict agent has joined", || readiness(&strict).0);
+}
+
+/// A pod whose agent does not start is in DNS too.
+#[test]
+fn seed_with_a_closed_port_blocks_no_agent() {
+    let loopback = Loopback::new();
+    let spec = Spec::named("n1").bind(&loopback.at(1)).seeds(&[&loopback.at(9)]);
+    let agent = spec.args(&["--require-seeds", "true"]).start_ready();
+    until("it is ready", || readiness(&agent).0);
 }
 
 #[test]
@@ -36,6 +51,45 @@ fn agent_with_another_cookie_is_not_ready_and_says_why() {
         reason.contains("check the cookie")
     });
     assert!(stranger.run(&["status"]).expect_success().contains("accepts TCP but does not answer"));
+}
+
+#[test]
+fn two_agents_with_the_same_wrong_cookie_stay_unready() {
+    let loopback = Loopback::new();
+    let _good = Spec::named("n1").no_seeds().bind(&loopback.at(1)).start_ready();
+    let seeds = [1, 2, 3, 4].map(|host| loopback.at(host));
+    let spec = |host| {
+        let spec = Spec::named(&format!("n{host}")).bind(&loopback.at(host));
+        spec.seeds(&seeds.each_ref().map(String::as_str)).args(&["--require-seeds", "true"])
+    };
+    let bad = [2, 3].map(|host| spec(host).cookie("another cookie").start_ready());
+    bad[0].expect_view(&[&bad[1].name]);
+    for agent in &bad {
+        until("it names the cookie", || {
+            let (is_ready, reason) = readiness(agent);
+            assert!(!is_ready, "{reason}");
+            reason.contains("check the cookie")
+        });
+        assert_eq!(Api::of(agent.dir()).get("/v1/instances/web").status, 503);
+        assert_eq!(agent.run(&["wait", "--members", "2", "--timeout", "1s"]).status, Some(1));
+        agent.expect_log(&["WARN", "different cookie"]);
+    }
+    let newcomer = spec(4).start_ready();
+    until("a good agent is ready", || readiness(&newcomer).0);
+}
+
+/// The proxy of a service mesh accepts each connection, even to a host that does not exist.
+#[test]
+fn open_tcp_port_without_a_greeting_is_no_node() {
+    let loopback = Loopback::new();
+    let _proxy = TcpListener::bind(loopback.at(2)).expect("the address is ours");
+    let agent = Spec::named("n1").bind(&loopback.at(1)).seeds(&[&loopback.at(2)]).start_ready();
+    until("it is ready", || readiness(&agent).0);
+    until("it greets as ready", || {
+        let mut greeting = String::new();
+        let mut stream = TcpStream::connect(loopback.at(1)).expect("it listens");
+        stream.read_to_string(&mut greeting).is_ok() && greeting == "chisme ready\n"
+    });
 }
 
 /// Otherwise one broken pod of a rollout would take the only working pod out of service.
@@ -57,10 +111,60 @@ fn founder_stays_ready_when_a_stranger_appears_among_its_seeds() {
     whenever_until("it stays ready", secs(1), || readiness(&founder).0);
 }
 
-/// This test needs network namespaces.
+/// These tests need network namespaces.
 #[cfg(target_os = "linux")]
 mod linux {
-    use crate::harness::{Net, Spec};
+    use super::readiness;
+    use crate::harness::{Dns, Net, Spec, until};
+
+    #[test]
+    fn other_address_of_the_own_host_is_this_node() {
+        let Some(net) = Net::build(1) else { return };
+        let seeds = ["10.77.0.1".to_owned(), format!("[{}]", net.host(1).ip6())];
+        let spec = Spec::named("n1").on(net.host(1)).seeds(&[&seeds[0], &seeds[1]]);
+        let agent = spec.bind("0.0.0.0:4747").args(&["--require-seeds", "true"]).start_ready();
+        until("it is ready", || readiness(&agent).0);
+    }
+
+    #[test]
+    fn lifelines_through_a_local_proxy_pass_allow() {
+        let Some(net) = Net::build(2) else { return };
+        net.host(1).nft(
+            "add table ip mesh; add chain ip mesh in { type nat hook input priority 100; }; \
+             add rule ip mesh in tcp dport 4747 snat to 127.0.0.6",
+        );
+        let _agents = [1, 2].map(|number| {
+            let spec = Spec::named(&format!("n{number}")).on(net.host(number));
+            spec.seeds(&["10.77.0.1"]).args(&["--allow", "10.77.0.0/24"]).start_ready()
+        });
+        let lifeline = || {
+            let mut command = net.host(1).command("ss");
+            let arguments = ["-Htn", "state", "established", "dst", "127.0.0.6"];
+            crate::harness::Run::of(command.args(arguments)).stdout
+        };
+        until("a lifeline stays open", || {
+            let first = lifeline();
+            std::thread::sleep(crate::harness::secs(2));
+            !first.is_empty() && lifeline() == first
+        });
+    }
+
+    #[test]
+    fn advertised_host_name_is_resolved_and_followed() {
+        let Some(net) = Net::build(1) else { return };
+        let dns = Dns::start(&net);
+        let spec = Spec::named("n1").on(net.host(1)).no_seeds().dns(&dns);
+        let spec = spec.args(&["--advertise", "host.chisme.test:5000"]);
+        let failed = spec.run();
+        assert!(failed.stderr.contains("--advertise: cannot resolve host.chisme.test"), "{failed}");
+
+        let publish = |ip: [u8; 4]| dns.publish(&[("host.chisme.test", &[ip])]);
+        publish([10, 77, 0, 8]);
+        let agent = spec.start_ready();
+        assert!(agent.run(&["members"]).stdout.contains("10.77.0.8:5000"));
+        publish([10, 77, 0, 9]);
+        until("it follows", || agent.run(&["members"]).stdout.contains("10.77.0.9:5000"));
+    }
 
     #[test]
     fn newcomer_finds_a_seed_that_has_moved_to_the_next_port() {

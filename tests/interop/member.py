@@ -45,6 +45,7 @@ RECORD, MESSAGE, DELTA = range(3)
 COPY, ADD = range(2)
 # Flags of a member.
 HAS_RECORD, ACCEPTS_LIFELINES = 1, 2
+READY = b"\1"
 
 ALIVE, SUSPECT, DOWN, FORGOTTEN, LEFT = range(5)
 NO_RESPONSE, PROCESS_EXITED, FROZEN, RESTARTED = range(4)  # why a member is down
@@ -308,7 +309,8 @@ READ = {
                       r.option(lambda: r.number(16))),
     # nonce, challenge, versions, address dialled
     PROOF: lambda r: (r.number(64), r.hash(), r.take(2), r.address()),
-    WELCOME: lambda r: r.number(64),
+    # nonce, whether the sender is ready, rejection
+    WELCOME: lambda r: (r.number(64), r.byte(), r.option(lambda: (r.address(), r.byte()))),
     REFUSED: lambda r: (r.number(64), r.hash(), r.byte(), r.take(2), r.option(r.address)),
     SWIM: Reader.packet,
     # token, incarnation that is suspect or down
@@ -934,7 +936,7 @@ class Node:
         elif kind == PROOF:
             self.on_proof(peer, source, body)
         elif kind == WELCOME:
-            self.on_welcome(peer, source, body)
+            self.on_welcome(peer, source, body[0])
         elif kind == REFUSED:
             nonce = body[0]
             if nonce in self.dials:  # it stays there, so that the next attempt waits
@@ -994,7 +996,7 @@ class Node:
         if peer.name == self.me.name:  # code 3: a live node holds the name
             return self.send(REFUSED, varint(nonce) + bytes(16) + b"\3" + VERSIONS
                              + option(address_enum(self.me.endpoints[0])), peer.session, source)
-        self.send(WELCOME, varint(nonce), peer.session, source)
+        self.send(WELCOME, varint(nonce) + READY + option(None), peer.session, source)
         self.admit(peer)
 
     def on_welcome(self, peer, source, nonce):

@@ -61,6 +61,22 @@ apply() {
 
 start_agents() { apply agents.yaml && rolled_out chisme && all_see chisme 3; }
 
+start_billing_behind_traefik() {
+    apply sidecar.yaml && rolled_out billing && apply traefik.yaml && rolled_out traefik && eventually 30 traefik_serves
+}
+
+# traefik_serves [ADDRESS...]: each of these Traefik pods, or else of all, passes a request on to billing.
+traefik_serves() {
+    local address all=${*:-$(addresses traefik)}
+    [ -n "$all" ] || return
+    for address in $all; do
+        kube run curl --noproxy '*' --silent --fail --max-time 2 --header 'Host: billing.example.com' "$address:8000/healthz" || return
+    done
+}
+
+# has_rejected_pods APP COUNT
+has_rejected_pods() { [ "$(answers /ready "$1" | grep -c 'does not answer')" -ge "$2" ]; }
+
 # Starts an agent that joins the cluster of sidecar.yaml, and prints its address.
 start_client_agent() {
     sed -e 's|image: chisme$|image: chisme:test|' -e 's/replicas: 3/replicas: 1/' -e 's/"chisme\.\$/"billing.$/' \

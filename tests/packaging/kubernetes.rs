@@ -55,6 +55,18 @@ fn agent_runs_as_kubernetes_manifests_say() {
     assert_eq!(allowed, wanted);
 }
 
+#[test]
+fn traefik_stands_behind_the_headless_service_of_its_cluster() {
+    let service = &yaml("kubernetes/sidecar.yaml")[0]["spec"];
+    let pod = &yaml("kubernetes/traefik.yaml")[1]["spec"]["template"];
+    assert!(selects(&service["selector"], pod));
+}
+
+fn selects(selector: &Value, pod: &Value) -> bool {
+    let labels = selector.as_object().expect("labels");
+    labels.iter().all(|(key, value)| pod["metadata"]["labels"][key] == *value)
+}
+
 fn find(list: &Value, is_wanted: impl Fn(&Value) -> bool) -> &Value {
     let mut entries = list.as_array().expect("a list").iter();
     entries.find(|one| is_wanted(one)).unwrap_or_else(|| panic!("not in {list:#}"))
@@ -67,8 +79,8 @@ fn expect_agent_to_run(file: &str) {
     let service = &kind("Service").expect(file)["spec"];
     let workload = &kind("Deployment").or_else(|| kind("StatefulSet")).expect(file)["spec"];
     let pod = &workload["template"];
-    assert_eq!(service["selector"], pod["metadata"]["labels"], "{file}");
-    assert_eq!(workload["selector"]["matchLabels"], pod["metadata"]["labels"], "{file}");
+    assert!(selects(&service["selector"], pod), "{file}");
+    assert!(selects(&workload["selector"]["matchLabels"], pod), "{file}");
     let containers = ["containers", "initContainers"].map(|key| pod["spec"][key].as_array());
     let mut containers = containers.into_iter().flatten().flatten();
     let agent = containers.find(|one| one["image"] == "chisme").expect("an agent");

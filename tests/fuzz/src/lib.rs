@@ -15,9 +15,9 @@ use arbitrary::Arbitrary;
 use chacha20poly1305::aead::AeadInOut;
 use chacha20poly1305::{XChaCha20Poly1305, XNonce};
 use chisme_proto::{
-    ClusterName, Command, Config, Contact, Cookie, Encryption, Endpoints, Event, Identity, Input,
-    Instant, KeyRing, Kind, LifelineId, Node, NodeName, Output, ProbeId, Received, RequestId,
-    SeedPort, Session, StretchedCookie,
+    ClusterName, Command, Config, Contact, Cookie, Encryption, Endpoints, Event, Greeting,
+    Identity, Input, Instant, KeyRing, Kind, LifelineId, Node, NodeName, Output, ProbeId, Received,
+    RequestId, SeedPort, Session, StretchedCookie,
 };
 use hkdf::Hkdf;
 use hmac::{Hmac, KeyInit, Mac};
@@ -88,6 +88,8 @@ pub enum Report {
     NoSeeds,
     /// A seed was probed by TCP: which one, and the result.
     SeedProbed(u8, u8),
+    /// The name of a seed does not exist.
+    MissingSeeds,
 }
 
 /// A running node that knows the others.
@@ -332,9 +334,11 @@ impl Member {
                 Input::LifelineEnded { lifeline: self.last_lifeline?, was_open }
             }
             Report::Seed(number) => Input::SeedsResolved(vec![contact(number)]),
+            Report::MissingSeeds => Input::SeedsMissing(Vec::new()),
             Report::NoSeeds => Input::SeedsUnanswered(Vec::new()),
             Report::SeedProbed(number, port) => {
-                let port = *pick(&[SeedPort::Open, SeedPort::Closed, SeedPort::Silent], port);
+                let [ready, starting] = [Greeting::Ready, Greeting::Starting].map(SeedPort::Node);
+                let port = *pick(&[ready, SeedPort::Closed, SeedPort::Silent, starting], port);
                 Input::SeedProbed { addr: contact(number).addr, port }
             }
         })

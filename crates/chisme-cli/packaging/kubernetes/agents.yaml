@@ -18,7 +18,7 @@ metadata:
   name: chisme
 spec:
   replicas: 3
-  # One new pod at a time: two with a wrong cookie would join each other, and become ready.
+  # An old pod stays until a new pod is ready.
   strategy: { rollingUpdate: { maxSurge: 1, maxUnavailable: 0 } }
   selector:
     matchLabels: { app: chisme }

@@ -8,7 +8,7 @@ metadata:
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
-  selector: { app: billing }
+  selector: { chisme-cluster: billing } # every pod with an agent of this cluster, also Traefik's
   ports:
     - { name: gossip, protocol: UDP, port: 4747 }
     - { name: lifelines, protocol: TCP, port: 4747 }
@@ -32,13 +32,13 @@ metadata:
   name: billing
 spec:
   replicas: 3
-  # One new pod at a time: two with a wrong cookie would join each other, and become ready.
+  # An old pod stays until a new pod is ready.
   strategy: { rollingUpdate: { maxSurge: 1, maxUnavailable: 0 } }
   selector:
     matchLabels: { app: billing }
   template:
     metadata:
-      labels: { app: billing }
+      labels: { app: billing, chisme-cluster: billing }
     spec:
       securityContext: { runAsNonRoot: true, fsGroup: 65532, seccompProfile: { type: RuntimeDefault } }
       initContainers:

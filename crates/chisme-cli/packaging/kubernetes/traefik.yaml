@@ -18,7 +18,8 @@ spec:
     matchLabels: { app: traefik }
   template:
     metadata:
-      labels: { app: traefik }
+      # The second label puts the agent behind the headless Service, where new pods find it.
+      labels: { app: traefik, chisme-cluster: billing }
     spec:
       automountServiceAccountToken: false # Traefik does not need the Kubernetes API
       securityContext: { runAsNonRoot: true, runAsUser: 65532, fsGroup: 65532, seccompProfile: { type: RuntimeDefault } }

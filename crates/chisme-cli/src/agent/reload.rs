@@ -6,19 +6,26 @@ use chisme::{Cluster, Encryption};
 use super::cookie_watcher::{CookieEvent, CookieWatcher};
 use super::cookies::file_versions::until_written;
 use super::registry::restore::configuration;
+use super::seed_sources::SeedSources;
 use super::state::AgentState;
+use crate::config::seed_setting;
 use crate::config::settings::Settings;
 
 /// Compares the settings in use with the new ones.
 pub(crate) struct Reloader {
     settings: Settings,
     cookies: CookieWatcher,
+    seeds: SeedSources,
 }
 
 impl Reloader {
     /// Returns a reloader. `settings` are those in use.
-    pub(crate) const fn new(settings: Settings, cookies: CookieWatcher) -> Self {
-        Self { settings, cookies }
+    pub(crate) const fn new(
+        settings: Settings,
+        cookies: CookieWatcher,
+        seeds: SeedSources,
+    ) -> Self {
+        Self { settings, cookies, seeds }
     }
 
     /// Waits until the cookies of the node may have to change. Cancel safe.
@@ -79,8 +86,11 @@ impl Reloader {
         }
         let has_new_seeds = settings.seeds != self.settings.seeds;
         if has_new_seeds {
-            cluster.set_seeds(&settings.seeds).await?;
-            tracing::info!("SIGHUP: the seeds are now {:?}", settings.seeds);
+            let names = seed_setting::names(&settings.seeds);
+            let sources = self.seeds.replace(&settings.seeds);
+            cluster.set_seeds(&names, sources).await.map_err(anyhow::Error::from_boxed)?;
+            let shown: Vec<String> = settings.seeds.iter().map(ToString::to_string).collect();
+            tracing::info!("SIGHUP: the seeds are now {shown:?}");
         }
         if !(has_new_record || has_new_cookies || has_new_encryption || has_new_seeds) {
             tracing::info!("SIGHUP: no changes to the cookie, encryption, seeds, tags or services");

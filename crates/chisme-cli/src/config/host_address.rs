@@ -107,7 +107,7 @@ fn find_among(interfaces: &[Interface], text: &str, default_port: u16) -> Vec<So
 }
 
 /// Splits `PLACE:PORT`. An IPv6 network has colons, but no port.
-fn split(text: &str, default_port: u16) -> (&str, u16) {
+pub(super) fn split(text: &str, default_port: u16) -> (&str, u16) {
     let Some((place, port)) = text.rsplit_once(':') else { return (text, default_port) };
     match port.parse() {
         Ok(port) if !place.contains(':') => (place, port),
@@ -124,7 +124,7 @@ const fn is_link_local(ip: IpAddr) -> bool {
 }
 
 /// Returns what this host has, for an error: `eth0 (10.0.0.7), eth1 (10.1.0.7)`.
-fn list() -> String {
+pub(super) fn list() -> String {
     let interfaces = if_addrs::get_if_addrs().unwrap_or_default();
     let mut all = Vec::new();
     for interface in interfaces {
@@ -144,7 +144,7 @@ pub(crate) fn bound(addresses: &[HostAddress]) -> Result<Vec<SocketAddr>, String
 ///
 /// # Errors
 /// Why other nodes could not use them.
-pub(crate) fn advertised(addresses: &[HostAddress]) -> Result<Vec<SocketAddr>, String> {
+pub(super) fn advertised(addresses: &[HostAddress]) -> Result<Vec<SocketAddr>, String> {
     let addrs = resolve(addresses, 0)?;
     for addr in &addrs {
         let ip = addr.ip().to_canonical();

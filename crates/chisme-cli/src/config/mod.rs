@@ -2,6 +2,7 @@
 //!
 //! `flags` defines each setting once, `file` reads the same settings from TOML, and `settings` merges and validates them.
 
+pub(crate) mod advertised;
 pub(crate) mod cookie;
 pub(crate) mod dns_domain;
 mod file;
@@ -9,5 +10,6 @@ pub(crate) mod flags;
 pub(crate) mod host_address;
 mod node_name;
 pub(crate) mod secret_variables;
+pub(crate) mod seed_setting;
 pub(crate) mod settings;
 pub(crate) mod tokens;

@@ -1,18 +1,35 @@
-//! Tracks address changes of the interfaces and networks given to `--advertise` and `--bind`.
+//! Tracks address changes of the interfaces, networks and host names given to `--advertise` and
+//! `--bind`.
 
 use std::net::{SocketAddr, UdpSocket};
+use std::time::Duration;
 
+use chisme::seed::Resolver;
 use chisme::{AddressWatch, Cluster};
 
-use crate::config::host_address::{HostAddress, advertised, bound};
+use crate::config::advertised::{self, Advertised};
+use crate::config::host_address::{HostAddress, bound};
 
-/// Advertises the address that an interface has got, until the node stops. `known` are the present ones.
-pub(super) async fn follow(cluster: Cluster, places: Vec<HostAddress>, mut known: Vec<SocketAddr>) {
+/// How often an advertised host name is resolved.
+const LOOKUP_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Advertises the addresses that the entries stand for, until the node stops. `known` are the
+/// present ones.
+pub(super) async fn follow(
+    cluster: Cluster,
+    entries: Vec<Advertised>,
+    mut known: Vec<SocketAddr>,
+    resolver: Resolver,
+) {
     let mut addresses = AddressWatch::start();
+    let has_host_name = entries.iter().any(Advertised::is_host_name);
     loop {
-        addresses.changed().await;
-        // An interface without an address may get the old one again.
-        let Ok(now) = advertised(&places) else { continue };
+        tokio::select! {
+            () = addresses.changed() => {}
+            () = tokio::time::sleep(LOOKUP_INTERVAL), if has_host_name => {}
+        }
+        // An interface without an address may get the old one again, and DNS may recover.
+        let Ok(now) = advertised::resolve(&entries, &resolver).await else { continue };
         if now == known {
             continue;
         }

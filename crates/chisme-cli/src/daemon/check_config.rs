@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use chisme::Record;
 use chisme_terminal::{Table, complain, out, stdout_has_colours};
 
-use super::node_builder::{builder, start_error};
+use super::node_builder::{builder, resolve_advertised, start_error};
 use crate::agent::registry::restore::configuration;
 use crate::config::cookie::in_use::Cookies;
 use crate::config::flags;
@@ -15,7 +15,9 @@ use crate::config::tokens::Tokens;
 
 /// Checks the settings of an agent, and shows them with their origins.
 pub(crate) fn check(words: &[OsString]) -> anyhow::Result<ExitCode> {
-    let settings = Settings::load(words)?;
+    let mut settings = Settings::load(words)?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    runtime.block_on(resolve_advertised(&mut settings))?;
     let cookies = Cookies::read(&settings.cookie, &settings.args)?;
     configuration(&settings)?;
     builder(&settings, &Record::default(), &cookies)
@@ -30,7 +32,11 @@ pub(crate) fn check(words: &[OsString]) -> anyhow::Result<ExitCode> {
             table.add_row([key.into(), "(secret)".into(), origin.into()]);
             continue;
         }
-        let Some(value) = settings.text(key) else { continue };
+        let Some(mut value) = settings.text(key) else { continue };
+        if key == "connect" && !settings.seeds.is_empty() {
+            // This hides the arguments of commands.
+            value = settings.seeds.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
+        }
         let value = if setting.is_hide_env_values_set() { "(secret)".to_owned() } else { value };
         let origin = settings.sources.origin(key).to_string();
         table.add_row([key.into(), value.into(), origin.into()]);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chisme::seed::ResolverSettings;
+use chisme::seed::{Resolver, ResolverSettings};
 use chisme::{Builder, Cluster, Cookie, Record, StartError};
 use chisme_proto::Sibling;
 use chisme_terminal::with_causes;
@@ -10,10 +10,12 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::peer_marker::PeerMarker;
+use crate::agent::seed_sources::SeedSources;
 use crate::config::cookie::in_use::Cookies;
 use crate::config::cookie::save::CookieFile;
 use crate::config::host_address::bind_error;
 use crate::config::settings::Settings;
+use crate::config::{advertised, seed_setting};
 
 pub(super) async fn start(
     settings: &Settings,
@@ -21,6 +23,7 @@ pub(super) async fn start(
     cookies: &Cookies,
     peer_marker: &PeerMarker,
     siblings: watch::Receiver<Vec<Sibling>>,
+    seed_sources: &mut SeedSources,
 ) -> anyhow::Result<Cluster> {
     let mut builder =
         builder(settings, record, cookies).siblings(siblings).had_peers(peer_marker.exists);
@@ -28,7 +31,22 @@ pub(super) async fn start(
         let file = Arc::clone(&cookies.file);
         builder = builder.save_cookie(move |cookie| save(&file, &cookie));
     }
-    builder.start().await.map_err(|error| start_error(settings, &error))
+    for source in seed_sources.replace(&settings.seeds) {
+        builder = builder.seed_source(source);
+    }
+    let cluster = builder.start().await.map_err(|error| start_error(settings, &error))?;
+    seed_sources.set_node(cluster.clone());
+    Ok(cluster)
+}
+
+/// Resolves the host names of `--advertise`.
+pub(super) async fn resolve_advertised(settings: &mut Settings) -> anyhow::Result<()> {
+    let resolver = Resolver::new(resolver_settings(settings));
+    match advertised::resolve(&settings.args.advertise, &resolver).await {
+        Ok(addrs) => settings.advertise = addrs,
+        Err(problem) => anyhow::bail!("{}: {problem}", settings.sources.origin("advertise")),
+    }
+    Ok(())
 }
 
 pub(super) fn start_error(settings: &Settings, error: &StartError) -> anyhow::Error {
@@ -82,8 +100,8 @@ pub(super) fn builder(settings: &Settings, record: &Record, cookies: &Cookies) -
     for &addr in &settings.advertise {
         builder = builder.advertise(addr);
     }
-    for seed in &settings.seeds {
-        builder = builder.seed(seed);
+    for seed in seed_setting::names(&settings.seeds) {
+        builder = builder.seed(&seed);
     }
     for (key, value) in &record.tags {
         builder = builder.tag(key, value);

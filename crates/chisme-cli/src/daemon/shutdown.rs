@@ -1,5 +1,6 @@
 //! Handles signals until the node stops, and chooses the exit status.
 
+use std::io;
 use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -81,6 +82,17 @@ pub(super) async fn until_stopped(
             }
         }
     }
+}
+
+/// Leaves the cluster at the end of standard input, and discards all input until then.
+pub(super) fn leave_when_stdin_closes(state: Arc<AgentState>) -> io::Result<()> {
+    let runtime = tokio::runtime::Handle::current();
+    // The runtime's shutdown would wait for a blocking task that reads stdin.
+    std::thread::Builder::new().name("stdin".to_owned()).spawn(move || {
+        _ = io::copy(&mut io::stdin(), &mut io::sink());
+        runtime.spawn(async move { leave(&state, "standard input was closed") });
+    })?;
+    Ok(())
 }
 
 /// Starts to leave the cluster. The node stops when that is done.

@@ -16,9 +16,9 @@ use tokio::task::JoinSet;
 
 use super::control_socket::ControlSocket;
 use super::event_output::{record_events, report_ready};
-use super::node_builder::{resolver_settings, start};
+use super::node_builder::{resolve_advertised, resolver_settings, start};
 use super::peer_marker::PeerMarker;
-use super::shutdown::{Ended, exit_code, until_stopped};
+use super::shutdown::{Ended, exit_code, leave_when_stdin_closes, until_stopped};
 use super::siblings::Siblings;
 use super::{address_changes, dir_watcher};
 use crate::agent::candidacies::Candidacies;
@@ -35,11 +35,12 @@ use crate::agent::refusals::Refusals;
 use crate::agent::registry::handle::Registry;
 use crate::agent::registry::restore::{configuration, restore};
 use crate::agent::reload;
+use crate::agent::seed_sources::SeedSources;
 use crate::agent::state::{AgentState, Origins};
 use crate::agent::token_file::TokenFile;
+use crate::config::advertised::Advertised;
 use crate::config::cookie::in_use::Cookies;
 use crate::config::flags::EventFormat;
-use crate::config::host_address::HostAddress;
 use crate::config::settings::Settings;
 use crate::http::access::Access;
 use crate::http::router::router;
@@ -92,12 +93,13 @@ pub(crate) fn run(words: &[OsString]) -> anyhow::Result<ExitCode> {
 
 /// Starts the node and all that belongs to it, waits until the node has stopped, and cleans up.
 async fn run_node(
-    settings: Settings,
+    mut settings: Settings,
     cookies: Cookies,
     cookie_versions: FileVersions,
     stdout: Option<LogWriter>,
 ) -> anyhow::Result<ExitCode> {
     let mut signals = Signals::listen().context("cannot install signal handlers")?;
+    resolve_advertised(&mut settings).await?;
     let configuration = configuration(&settings)?;
     let cookie_state = CookieState::new(cookies.primary.clone(), cookies.accepted.clone());
     cookie_state.log_origins();
@@ -117,13 +119,14 @@ async fn run_node(
         Siblings::new(runtime_dir.clone(), settings.name.clone(), cluster_name.clone());
     let (siblings_sender, siblings_receiver) = watch::channel(siblings.scan());
     tokio::spawn(siblings.follow(changes.clone(), siblings_sender));
-    let metrics = Metrics::default();
-    ::metrics::set_global_recorder(metrics.clone())
-        .context("cannot install the metrics recorder")?;
+    let metrics = record_metrics()?;
     let started = Instant::now();
     let record = restored.state.record();
     let peer_marker = PeerMarker::read(claim.peer_marker_path());
-    let cluster = start(&settings, &record, &cookies, &peer_marker, siblings_receiver).await?;
+    let resolver = Resolver::new(resolver_settings(&settings));
+    let mut seeds = SeedSources::new(resolver.clone());
+    let cluster =
+        start(&settings, &record, &cookies, &peer_marker, siblings_receiver, &mut seeds).await?;
     let retention = retention(&settings, &peer_marker);
     tokio::spawn(peer_marker.follow(cluster.clone()));
     let events = cluster.events();
@@ -163,11 +166,7 @@ async fn run_node(
     });
     report_ready(&state, stdout.as_ref());
     let record_events = tokio::spawn(record_events(events, Arc::clone(&state), stdout));
-    if settings.args.advertise.iter().any(HostAddress::may_change) {
-        let addresses = settings.args.advertise.clone();
-        let known = settings.advertise.clone();
-        tokio::spawn(address_changes::follow(state.cluster.clone(), addresses, known));
-    }
+    follow_advertised(&settings, &state.cluster, resolver.clone());
 
     // The servers
     let (stop, stopping) = watch::channel(false);
@@ -181,14 +180,16 @@ async fn run_node(
         serve_http(http, &settings, &state, &mut servers, stopping)?;
     }
     if let Some(dns) = dns {
-        let resolver = Resolver::new(resolver_settings(&settings));
         dns.start(Arc::clone(&state.catalog), Arc::clone(&state.refusals), resolver)?;
     }
     let systemd = tokio::spawn(systemd::notify(state.cluster.clone()));
 
     let (places, bound) = (settings.args.bind.clone(), settings.bind.clone());
+    if settings.args.exit_on_stdin_close {
+        leave_when_stdin_closes(Arc::clone(&state)).context("cannot start a thread")?;
+    }
     let cookie_watcher = CookieWatcher::new(cookie_state, cookie_versions, dir_changes);
-    let mut reloader = reload::Reloader::new(settings, cookie_watcher);
+    let mut reloader = reload::Reloader::new(settings, cookie_watcher, seeds);
     let ended = tokio::select! {
         ended = until_stopped(&state, &mut signals, &mut reloader) => ended,
         addr = address_changes::wait_for_other_bind(&places, &bound) => Err(Ended::Moved(addr)),
@@ -203,6 +204,23 @@ async fn run_node(
         servers.join_all().await;
     }
     exit_code(ended, state.cluster.name())
+}
+
+/// Keeps the advertised addresses up to date, if they can change.
+fn follow_advertised(settings: &Settings, cluster: &Cluster, resolver: Resolver) {
+    if settings.args.advertise.iter().any(Advertised::may_change) {
+        let entries = settings.args.advertise.clone();
+        let known = settings.advertise.clone();
+        tokio::spawn(address_changes::follow(cluster.clone(), entries, known, resolver));
+    }
+}
+
+/// Installs the process's metrics recorder.
+fn record_metrics() -> anyhow::Result<Metrics> {
+    let metrics = Metrics::default();
+    ::metrics::set_global_recorder(metrics.clone())
+        .context("cannot install the metrics recorder")?;
+    Ok(metrics)
 }
 
 /// Waits for the last events of a node that has ended by itself, or else stops the node.

@@ -36,6 +36,9 @@ pub enum Input<'a> {
     /// The answer to [`Output::ResolveSeeds`]: all addresses to which the seeds currently resolve.
     /// At most [`MAX_SEEDS`] are kept.
     SeedsResolved(Vec<Contact>),
+    /// The answer to [`Output::ResolveSeeds`] if each seed was resolved, but one has no address,
+    /// for example because its name does not exist.
+    SeedsMissing(Vec<Contact>),
     /// The answer to [`Output::ResolveSeeds`] if a seed could not be resolved: the addresses that are known anyway. An
     /// incomplete list is no evidence that this node is the [first](crate::NodeState::First).
     SeedsUnanswered(Vec<Contact>),
@@ -53,10 +56,10 @@ pub enum Input<'a> {
 /// The result of a TCP connection attempt to a seed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SeedPort {
-    /// A process has accepted the connection.
-    Open,
+    /// A node has accepted the connection, and sent this greeting.
+    Node(crate::Greeting),
     /// The host is up, and has refused the connection.
     Closed,
-    /// The host has not answered.
+    /// The host has not answered, or something else than a node has, such as a proxy.
     Silent,
 }

@@ -76,10 +76,11 @@ pub enum Output {
         /// Whether the address belongs to this node itself.
         is_own: bool,
     },
-    /// Resolve the seeds and answer with [`Input::SeedsResolved`](crate::Input::SeedsResolved), or with
+    /// Resolve the seeds and answer with [`Input::SeedsResolved`](crate::Input::SeedsResolved),
+    /// [`Input::SeedsMissing`](crate::Input::SeedsMissing) or
     /// [`Input::SeedsUnanswered`](crate::Input::SeedsUnanswered).
     ResolveSeeds,
-    /// Open a TCP connection to a seed that does not answer, close it at once, and answer with
+    /// Open a TCP connection to a seed that does not answer, read its greeting, and answer with
     /// [`Input::SeedProbed`](crate::Input::SeedProbed). Without that answer, the node keeps waiting for the seed.
     ProbeSeed(SocketAddr),
     /// The answer to [`Command::Connect`](crate::Command::Connect).

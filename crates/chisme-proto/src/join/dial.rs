@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use rand::RngExt;
 
+use super::findings::is_searching;
 use super::{Join, refusals};
 use crate::context::{Action, Carrier, Context, Timer};
 use crate::membership::Peer;
@@ -18,7 +19,8 @@ use crate::{ContactResult, NodeName, Output, Refusal, RequestId, Session};
 const HELLO_WAITS_MS: [u64; 5] = [200, 300, 500, 1000, 1000];
 /// The same for a seed. If its host is overloaded, it may need seconds to answer, and each further Hello makes it slower.
 const SEED_WAITS_MS: [u64; 6] = [200, 300, 500, 1000, 2000, 4000];
-/// With this Hello, a node that is alone also probes the seed by TCP, to learn whether a process runs there.
+/// With this Hello, a searching node also probes the seed by TCP, to learn whether a node runs
+/// there.
 const HELLOS_BEFORE_SEED_PROBE: usize = 3;
 /// The waits for a member that is missing. The node dials it again soon enough.
 const RECONNECT_WAITS_MS: [u64; 2] = [200, 300];
@@ -169,10 +171,12 @@ impl Join {
         attempt.tries += 1;
         cx.timers.set(Timer::Dial(nonce), cx.now + Duration::from_millis(wait));
         attempt.send(nonce, cx);
-        let is_silent_seed = attempt.dial_reason == DialReason::Seed
-            && matches!(attempt.stage, Stage::Hello)
-            && attempt.tries == HELLOS_BEFORE_SEED_PROBE;
-        if is_silent_seed && cx.members.up() == 0 {
+        let is_silent_seed =
+            attempt.dial_reason == DialReason::Seed && matches!(attempt.stage, Stage::Hello);
+        // A node may have started there, or become ready, since the first probe.
+        let is_last_chance = cx.config.require_seeds && attempt.tries == waits.len();
+        let is_probe_due = attempt.tries == HELLOS_BEFORE_SEED_PROBE || is_last_chance;
+        if is_silent_seed && is_probe_due && is_searching(cx) {
             cx.output(Output::ProbeSeed(attempt.addr));
         }
     }
@@ -329,7 +333,7 @@ impl Join {
         let Some(attempt) = self.attempts.remove(&nonce) else { return };
         cx.timers.clear(Timer::Dial(nonce));
         match attempt.dial_reason {
-            DialReason::Seed => self.seeds.dial_ended(attempt.addr, &result),
+            DialReason::Seed => self.seeds.dial_ended(attempt.addr, &result, cx),
             DialReason::Reconnect | DialReason::NextPort => {}
             DialReason::Connect(id) => self.request_attempt_ended(id, nonce, &attempt, result, cx),
         }

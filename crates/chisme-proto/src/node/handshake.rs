@@ -39,7 +39,9 @@ impl Node {
         let admitted = self.run(|components, cx| components.join.handle_proof(newcomer, cx));
         let Some(Newcomer { peer, proof }) = admitted else { return };
         self.observed(proof.to);
-        let welcome = Body::Welcome(Welcome { nonce: proof.nonce });
+        let is_ready = self.not_ready().is_none();
+        let rejection = self.components.join.rejection(&self.config, self.now);
+        let welcome = Body::Welcome(Welcome { nonce: proof.nonce, is_ready, rejection });
         self.send(peer.from, peer.session, &welcome, Carrier::Datagram);
         // The newcomer asks for what it lacks, and tells what this node lacks.
         self.admit_proven(&peer);
@@ -50,6 +52,11 @@ impl Node {
         let peer = &Peer { from, ..peer.clone() };
         // This node asks for what the peer knows.
         if let Some(id) = self.admit_proven(peer) {
+            if welcome.is_ready {
+                self.accepted_by_ready_node();
+            } else if let Some(rejection) = welcome.rejection {
+                self.components.join.share_rejection(rejection, self.now);
+            }
             self.run(|components, cx| components.anti_entropy.compare(id, cx));
         }
         self.run(|components, cx| components.join.welcomed(peer, welcome.nonce, cx));

@@ -1,7 +1,8 @@
 //! Decides the state of this node, and whether it is ready.
 //!
-//! The components count the node as joined as soon as a member answers. Users see it as joining
-//! until it also has the member list, and the records of these members.
+//! The components count the node as joined as soon as a member answers and, with `require_seeds`,
+//! it knows that this is the right cluster. Users see it as joining until it also has the member
+//! list, and the records of these members.
 
 use std::time::Duration;
 
@@ -9,10 +10,14 @@ use super::{Node, Phase};
 use crate::context::{Spread, Timer};
 use crate::membership::{Details, SyncState};
 use crate::types::{Id, Status};
-use crate::{Connectivity, NodeState, NotReady};
+use crate::{Connectivity, Greeting, NodeState, NotReady};
 
 /// How long a node that has met a member waits for a complete member list.
 const MEMBER_LIST_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long a node that is not ready greets as starting, and so keeps other clusters waiting.
+/// That covers a cached "no such name" of 30 s, and a dial of the seeds.
+const STARTUP_TIME: Duration = Duration::from_secs(60);
 
 impl Node {
     /// Returns the state of this node, and when it last heard from a member. Any input may change
@@ -34,7 +39,30 @@ impl Node {
         }
     }
 
-    fn not_ready(&self) -> Option<NotReady> {
+    /// Returns what this node sends on an incoming TCP connection. Any input may change it.
+    pub fn greeting(&self) -> Greeting {
+        match self.not_ready() {
+            // In these states, the seeds no longer keep the node from becoming ready.
+            None | Some(NotReady::Syncing | NotReady::FormerPeers) => Greeting::Ready,
+            Some(NotReady::SeedsUnresolved | NotReady::SeedsSilent)
+                if self.now - self.local.started < STARTUP_TIME =>
+            {
+                Greeting::Starting
+            }
+            Some(_) => Greeting::Stuck,
+        }
+    }
+
+    /// A member that is ready has welcomed this node, so this is the right cluster.
+    pub(super) fn accepted_by_ready_node(&mut self) {
+        if self.config.require_seeds && self.local.state == NodeState::Joining {
+            self.components.join.note_accepted();
+            // Members that are not ready may have listed only a part of the cluster.
+            self.local.sync = SyncState::AwaitsMembers;
+        }
+    }
+
+    pub(super) fn not_ready(&self) -> Option<NotReady> {
         if self.phase != Phase::Running {
             return Some(NotReady::Stopped);
         }
@@ -51,6 +79,9 @@ impl Node {
     /// Follows the evidence, after each input.
     pub(super) fn update_state(&mut self) {
         self.set_state(self.present_state());
+        if self.config.require_seeds && self.local.state == NodeState::First {
+            self.components.join.note_founded();
+        }
         if self.local.state != NodeState::Joining {
             self.update_sync();
         }
@@ -91,17 +122,21 @@ impl Node {
         if was_member && self.components.isolation.is_cut_off() {
             return NodeState::CutOff;
         }
-        if was_member || self.members.answered() > 0 {
+        if was_member {
             return NodeState::Joined;
         }
         match self.awaited() {
             Some(_) => NodeState::Joining,
+            None if self.members.answered() > 0 => NodeState::Joined,
             None => NodeState::First,
         }
     }
 
     /// Returns why a node that has not joined has to expect other nodes.
     fn awaited(&self) -> Option<NotReady> {
+        if self.members.answered() > 0 {
+            return self.components.join.awaited_with_peers(&self.config, &self.local, self.now);
+        }
         let awaited = self.components.join.awaited(&self.config, &self.local, self.now);
         if awaited.is_none() && self.members.up() > 0 {
             return Some(NotReady::SeedsSilent);

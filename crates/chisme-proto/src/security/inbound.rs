@@ -40,9 +40,6 @@ impl Security {
         plain: &'a mut Vec<u8>,
         cx: &mut Context<'_>,
     ) -> Result<Option<Datagram<'a>>, Rejection> {
-        if !cx.allows(from) {
-            return Err(Rejection::NotAllowed);
-        }
         let opened = envelope::open(&self.keys, bytes, plain);
         if opened == Err(Rejection::UnknownKey) {
             self.refuse_revoked_key(from, bytes, cx);

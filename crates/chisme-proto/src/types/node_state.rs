@@ -13,7 +13,7 @@ numbered! {
         #[default]
         Joining = 0 "joining",
         /// The node has had no peer and expects none: it has no seeds, they resolve to no other node, or no node runs at
-        /// their addresses. With `require_seeds`, the last case does not count.
+        /// their addresses. With `require_seeds`, a silent address does not count.
         First = 1 "first",
         /// The node is a member. It stays joined if all its peers leave, or if their processes are seen to exit.
         Joined = 2 "joined",
@@ -36,12 +36,12 @@ impl NodeState {
 #[non_exhaustive]
 pub enum NotReady {
     /// A seed has not been resolved, so other nodes may exist.
-    #[error("the seeds have not been resolved: check DNS")]
+    #[error("the seeds have not been resolved: check DNS, or the seed file or command")]
     SeedsUnresolved,
-    /// The seeds resolve to other nodes, and none of them has admitted this node yet.
-    #[error("the seeds resolve to other nodes, but none of them has answered yet")]
+    /// The seeds resolve to other nodes, and none that is ready has admitted this node yet.
+    #[error("the seeds resolve to other nodes, but none of them has answered as a ready node yet")]
     SeedsSilent,
-    /// A process accepts TCP connections at this seed address, but does not answer the handshake.
+    /// A node greets on the TCP port of this seed, but does not answer the handshake.
     #[error(
         "the seed {0} accepts TCP but does not answer: check the cookie, the cluster name, encryption and the UDP port"
     )]

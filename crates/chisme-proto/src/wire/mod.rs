@@ -22,7 +22,7 @@ pub use bodies::Kind;
 pub(crate) use bodies::anti_entropy::{SyncBody, SyncPage, SyncRow};
 pub(crate) use bodies::echo::{Echo, EchoReply, Introduction, Token};
 pub(crate) use bodies::handshake::{
-    Challenge, Hello, HelloAck, Nonce, Notice, Proof, RefusalBody, Welcome,
+    Challenge, Hello, HelloAck, Nonce, Notice, Proof, RefusalBody, SeedRejection, Welcome,
 };
 pub(crate) use bodies::keys::{KeyOrder, KeysBody};
 pub(crate) use bodies::lease::{

@@ -26,6 +26,13 @@ pub(crate) enum Scheduled {
         host: usize,
         run: u64,
     },
+    /// A process learns what is at the TCP port of a seed.
+    SeedProbed {
+        host: usize,
+        run: u64,
+        addr: std::net::SocketAddr,
+        port: chisme_proto::SeedPort,
+    },
     /// The application of a candidate campaigns, or renews its term.
     AskForVotes {
         host: usize,

@@ -51,6 +51,9 @@ impl World {
             Scheduled::Wake(index) => self.wake(index),
             Scheduled::Read { host, run } => self.read(host, run),
             Scheduled::SeedsResolved { host, run } => self.seeds_resolved(host, run),
+            Scheduled::SeedProbed { host, run, addr, port } => {
+                self.seed_probed(host, run, addr, port)
+            }
             Scheduled::AskForVotes { host, run } => self.ask_for_votes(host, run),
             Scheduled::AddressesCompared { host, run } => self.compare_addresses(host, run),
         }
@@ -264,8 +267,7 @@ impl World {
             }
             // Only hosts that measure who answers need this output.
             Output::Answered { .. } => {}
-            // Without an answer, a node keeps waiting for silent seeds, as with `require_seeds`.
-            Output::ProbeSeed(_) => {}
+            Output::ProbeSeed(addr) => self.probe_seed(index, addr),
             Output::Connected { request, report } => record.connected.push((request, report)),
             Output::Ponged { request, rtt } => record.ponged.push((request, rtt)),
             Output::KeysChanged { request, members } => record.keys.push((request, members)),

@@ -5,7 +5,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use chisme_proto::{Input, LifelineId};
+use chisme_proto::{Input, LifelineId, SeedPort};
 
 use super::World;
 use super::event::{Lifeline, LifelineEnd, Opening, Scheduled, Sent};
@@ -50,6 +50,33 @@ impl World {
                 let opening = Opening { failure, from, to: addr, bytes };
                 self.schedule(self.now + after, Scheduled::OpenLifeline(opening));
             }
+        }
+    }
+
+    /// Reads the greeting of a seed, for a node with `require_seeds`. Other nodes get no answer,
+    /// and so keep waiting for their silent seeds.
+    pub(super) fn probe_seed(&mut self, host: usize, addr: SocketAddr) {
+        if !self.hosts[host].setup.config.require_seeds {
+            return;
+        }
+        let to = self.passage(host, addr).machine;
+        let mut port = SeedPort::Silent;
+        let mut after = SEGMENT_TIMEOUT;
+        if to != NOBODY
+            && let Some((there, back)) = self.segment(host, to).zip(self.segment(to, host))
+            && let Some(process) = self.hosts[to].process.as_ref().filter(|one| one.frozen == 0)
+        {
+            port = process.node.greeting().map_or(SeedPort::Silent, SeedPort::Node);
+            after = there + back;
+        }
+        let run = self.hosts[host].run;
+        self.schedule(self.now + after, Scheduled::SeedProbed { host, run, addr, port });
+    }
+
+    pub(super) fn seed_probed(&mut self, host: usize, run: u64, addr: SocketAddr, port: SeedPort) {
+        let is_awake = self.hosts[host].process.as_ref().is_some_and(|one| one.frozen == 0);
+        if self.hosts[host].run == run && is_awake {
+            self.feed(host, Input::SeedProbed { addr, port });
         }
     }
 

@@ -44,6 +44,13 @@ impl Member {
         }
     }
 
+    pub(crate) fn greeting(&self) -> Option<chisme_proto::Greeting> {
+        match self {
+            Member::Chisme(node) => Some(node.greeting()),
+            _ => None,
+        }
+    }
+
     pub(crate) fn poll_output(&mut self) -> Option<Output> {
         either!(self, node => node.poll_output())
     }

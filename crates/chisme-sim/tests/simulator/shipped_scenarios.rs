@@ -35,12 +35,12 @@ const MANY: usize = 40;
 /// Trace hashes of a release build. Only a change of the protocol or of a scenario's random choices may
 /// change them. In that case replace them with the hashes that the test prints.
 const HASHES: [(&str, u64, u64); 6] = [
-    ("auth-hostile", 1, 0x1b78_d04e_811f_674f),
-    ("clock-step-back", 2, 0x202d_3c74_4ae2_bbe4),
-    ("dns-faults", 1, 0x8e58_7031_18d5_b568),
-    ("replay-after-restart", 1, 0xfac2_9a3a_6aa0_0cf2),
-    ("split-half-heal", 2, 0x9341_878c_41d5_6e23),
-    ("swizzle-clog", 1, 0x62a5_f108_c793_34d3),
+    ("auth-hostile", 1, 0x143c_ac36_917e_b835),
+    ("clock-step-back", 2, 0x8cf9_86aa_fea3_5285),
+    ("dns-faults", 1, 0x6f5d_d3f0_d788_7074),
+    ("replay-after-restart", 1, 0xb293_1650_2c85_d1a8),
+    ("split-half-heal", 2, 0xf739_d75c_a1b4_df03),
+    ("swizzle-clog", 1, 0x44a2_1505_27e5_b4a0),
 ];
 
 /// Returns the file of each scenario by its name. Each file is in a folder of `simulations`.

@@ -202,13 +202,15 @@ impl Builder {
         self
     }
 
-    /// Sets whether the node must join before it is [ready](Cluster::readiness). Default: false.
+    /// Sets whether the node must make sure of its cluster before it is
+    /// [ready](Cluster::readiness). Default: false.
     ///
-    /// A node whose seeds resolve only to itself is still ready. Enable this setting if the seeds
-    /// list all running nodes, as a Kubernetes headless service does.
+    /// The node is then ready when a ready node has accepted it, or when it has tried its seeds and
+    /// none rejects it. While it reaches nobody, it also waits for silent seeds. Enable this
+    /// setting if the seeds list all running nodes, as a Kubernetes headless service does.
     ///
-    /// When disabled, the node also starts a new cluster if the seed names do not exist, or if no
-    /// process runs at any seed address. A network partition during startup can look the same.
+    /// When disabled, any peer will do. The node also starts a new cluster if the seed names do not
+    /// exist, or if all seeds are silent. A network partition during startup can look the same.
     pub const fn require_seeds(mut self, require_seeds: bool) -> Self {
         self.require_seeds = require_seeds;
         self

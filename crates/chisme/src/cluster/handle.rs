@@ -14,7 +14,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use crate::driver::{Release, Request};
 use crate::platform::Platform;
-use crate::seed::{ParseSeedError, Resolver, Seed, SeedError, Seeds, dns_sources};
+use crate::seed::{ParseSeedError, Resolver, Seed, SeedError, SeedSource, Seeds, dns_sources};
 use crate::system::thread::NodeThread;
 use crate::view::clock::Clock;
 use crate::view::event::EventQueue;
@@ -389,11 +389,20 @@ impl Cluster {
     /// Replaces all seeds and seed sources, and resolves the new seeds.
     ///
     /// # Errors
-    /// [`ConnectError`] if a seed is invalid. The old seeds stay in place.
+    /// If a seed is invalid, or no thread can be started. The old seeds stay in place.
     #[doc(hidden)]
-    pub async fn set_seeds(&self, seeds: &[String]) -> Result<(), ConnectError> {
-        let sources = dns_sources(seeds, &self.0.fixed.resolver)?;
-        let seeds = Seeds::new(sources).allowing(&self.0.fixed.allowed);
+    pub async fn set_seeds(
+        &self,
+        seeds: &[String],
+        custom: Vec<Box<dyn SeedSource>>,
+    ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+        let fixed = &self.0.fixed;
+        let mut sources = Vec::new();
+        for source in custom {
+            sources.push(fixed.platform.isolate(source)?);
+        }
+        sources.extend(dns_sources(seeds, &fixed.resolver)?);
+        let seeds = Seeds::new(sources).allowing(&fixed.allowed);
         Ok(self.request(Request::SetSeeds(Arc::new(seeds))).await?)
     }
 

@@ -148,7 +148,6 @@ impl Builder {
             releases,
             siblings,
             seeds,
-            require_seeds: self.require_seeds,
             save_cookie,
             publisher,
             state: State::default(),

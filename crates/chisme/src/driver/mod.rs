@@ -30,7 +30,7 @@ pub(crate) use self::publishing::Publisher;
 pub(crate) use self::requests::{Release, Request};
 use self::seed_warnings::SeedWarnings;
 use self::service_owners::ServiceOwners;
-use crate::net::lifelines::{FirstBytes, LifelineEvent, Lifelines};
+use crate::net::lifelines::{FirstBytes, LifelineEvent, Lifelines, probe};
 use crate::net::transport::{Addresses, MAX_RECEIVE_BYTES, Received, Transport};
 use crate::platform::Platform;
 use crate::seed::Seeds;
@@ -52,8 +52,9 @@ const MAX_PROBE_SOCKETS: usize = 64;
 /// The maximum number of host probes that wait for an ICMP error. Further ones are dropped. A dead host takes two places.
 const MAX_HOST_PROBES: usize = 32;
 
-/// How long a seed may take to accept a TCP connection. That is less than the rest of the dial.
-const SEED_PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a seed may take to greet on its TCP port. A probe ends before the next one starts, and
+/// before the dial ends.
+const SEED_PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long the task pauses after an error of the socket itself.
 const RECEIVE_ERROR_PAUSE: Duration = Duration::from_millis(10);
@@ -72,7 +73,6 @@ pub(crate) struct Driver {
     pub(crate) releases: mpsc::UnboundedReceiver<Release>,
     pub(crate) siblings: Option<watch::Receiver<Vec<Sibling>>>,
     pub(crate) seeds: Arc<Seeds>,
-    pub(crate) require_seeds: bool,
     pub(crate) save_cookie: Option<SaveCookie>,
     pub(crate) publisher: Publisher,
     pub(crate) state: State,
@@ -152,6 +152,7 @@ impl Driver {
         }
         self.drain_outputs();
         loop {
+            self.lifelines.set_greeting(self.node.greeting());
             let wake = self.wait(&stop).await;
             if !self.read_arrived(&mut buffer).await {
                 self.state.not_received += 1;
@@ -452,15 +453,12 @@ impl Driver {
         self.state.host_probes.spawn(answer);
     }
 
-    /// Finds out whether a process runs at a seed that does not answer.
+    /// Finds out whether a node runs at a seed that does not answer.
     fn probe_seed(&mut self, addr: SocketAddr) {
         let connecting = self.transport.connect(addr);
         self.state.seed_probes.spawn(async move {
-            let port = match tokio::time::timeout(SEED_PROBE_TIMEOUT, connecting).await {
-                Ok(Ok(_)) => SeedPort::Open,
-                Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => SeedPort::Closed,
-                Ok(Err(_)) | Err(_) => SeedPort::Silent,
-            };
+            let port = tokio::time::timeout(SEED_PROBE_TIMEOUT, probe(connecting)).await;
+            let port = port.unwrap_or(SeedPort::Silent);
             Input::SeedProbed { addr, port }
         });
     }
@@ -471,13 +469,12 @@ impl Driver {
             self.state.lookup_wanted = false;
             let seeds = Arc::clone(&self.seeds);
             let platform = Arc::clone(&self.platform);
-            let require_seeds = self.require_seeds;
             let lookup = async move {
                 let contacts = seeds.resolve_all(|| platform.time_of_day()).await;
-                let is_resolved =
-                    if require_seeds { seeds.have_all_found() } else { seeds.have_all_answered() };
-                if is_resolved {
+                if seeds.have_all_found() {
                     Input::SeedsResolved(contacts)
+                } else if seeds.have_all_answered() {
+                    Input::SeedsMissing(contacts)
                 } else {
                     Input::SeedsUnanswered(contacts)
                 }
@@ -501,10 +498,11 @@ impl Driver {
         self.state.saving.spawn(self.platform.unblock(move || save(cookie).then_some(key)));
     }
 
-    /// Logs a warning if the node has no members and no seed answers.
+    /// Logs a warning if the node has no members and no seed answers, or a seed rejects it.
     fn check_seed_warnings(&mut self) {
         let snapshot = self.snapshot();
-        let is_alone = snapshot.others().next().is_none();
+        let is_rejected = matches!(self.state.not_ready, Some(NotReady::SeedIgnoresNode(_)));
+        let is_alone = is_rejected || snapshot.others().next().is_none();
         self.state.seed_warnings.check(is_alone, self.state.not_ready, || {
             self.seeds.addresses(&snapshot.local().endpoints)
         });

@@ -107,7 +107,7 @@ fn report(addresses: usize, full_names: &[String], not_ready: Option<NotReady>) 
     if let Some(NotReady::SeedIgnoresNode(seed)) = not_ready {
         return tracing::warn!(
             target: "chisme::seed", addresses, %seed, ?full_names,
-            "no seed answers, but this seed accepts TCP: different cookie or cluster name, the \
+            "no seed answers as a ready node, but this seed accepts TCP: different cookie or cluster name, the \
              seed requires encryption, or its port is open for TCP only. Compare these settings \
              and allow UDP; for a container, publish both: -p 4747:4747/udp -p 4747:4747"
         );

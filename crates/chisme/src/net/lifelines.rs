@@ -2,16 +2,17 @@
 //! exits.
 //!
 //! [`chisme_proto::Node`] decides which members get a lifeline, and whether to keep an incoming
-//! one. Nothing is sent on an incoming connection. It is closed if its first bytes do not arrive
-//! within a second, or if the node rejects them.
+//! one. An incoming connection gets the node's [`Greeting`]. It is closed if its first bytes do not
+//! arrive within a second, or if the node rejects them.
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use chisme_proto::{IpNet, LifelineId, MAX_DATAGRAM, is_allowed};
+use chisme_proto::{Greeting, IpNet, LifelineId, MAX_DATAGRAM, SeedPort, is_allowed};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
@@ -52,6 +53,7 @@ pub(crate) struct Lifelines {
     accepted: mpsc::Receiver<FirstBytes>,
     _listeners: JoinSet<()>,
     is_listening: bool,
+    greeting: watch::Sender<Greeting>,
 }
 
 /// An event of a TCP connection.
@@ -70,10 +72,12 @@ impl Lifelines {
         let (sender, accepted) = mpsc::channel(MAX_PENDING_FIRST_BYTES);
         let mut listeners = JoinSet::new();
         let mut is_listening = true;
+        let greeting = watch::Sender::new(Greeting::Starting);
         for (addr, listener) in transport.listen() {
             match listener {
                 Ok(listener) => {
-                    _ = listeners.spawn(accept(listener, allowed.to_vec(), sender.clone()))
+                    let greeting = greeting.subscribe();
+                    listeners.spawn(accept(listener, allowed.to_vec(), greeting, sender.clone()));
                 }
                 Err(error) => {
                     is_listening = false;
@@ -87,6 +91,7 @@ impl Lifelines {
             accepted,
             _listeners: listeners,
             is_listening,
+            greeting,
         }
     }
 
@@ -99,6 +104,7 @@ impl Lifelines {
             accepted,
             _listeners: JoinSet::new(),
             is_listening: false,
+            greeting: watch::Sender::new(Greeting::Starting),
         }
     }
 
@@ -106,6 +112,13 @@ impl Lifelines {
     /// not connect, because they would reach another program.
     pub(crate) const fn is_listening(&self) -> bool {
         self.is_listening
+    }
+
+    /// Sets what incoming connections get from now on.
+    pub(crate) fn set_greeting(&self, greeting: Greeting) {
+        if *self.greeting.borrow() != greeting {
+            self.greeting.send_replace(greeting);
+        }
     }
 
     pub(crate) fn open(&mut self, id: LifelineId, connecting: Connecting, bytes: Vec<u8>) {
@@ -144,8 +157,28 @@ async fn hold(connecting: Connecting, bytes: &[u8]) -> bool {
     let len = u16::try_from(bytes.len()).expect("a datagram is far below 64 KiB");
     // An error shows again at the end.
     let _ = stream.write_all(&[&len.to_be_bytes(), bytes].concat()).await;
-    wait_for_end(&mut stream).await;
+    if read_greeting(&mut stream).await.is_some() {
+        wait_for_end(&mut stream).await;
+    }
     true
+}
+
+/// Finds out whether a node runs at the other end of a connection.
+pub(crate) async fn probe(connecting: Connecting) -> SeedPort {
+    let mut stream = match connecting.await {
+        Ok(stream) => stream,
+        Err(error) if error.kind() == ErrorKind::ConnectionRefused => return SeedPort::Closed,
+        Err(_) => return SeedPort::Silent,
+    };
+    // An empty message, because a proxy that detects the protocol waits for the client's bytes.
+    _ = stream.write_all(&[0, 0]).await;
+    read_greeting(&mut stream).await.map_or(SeedPort::Silent, SeedPort::Node)
+}
+
+async fn read_greeting(stream: &mut Connection) -> Option<Greeting> {
+    let mut bytes = [0; Greeting::LEN];
+    stream.read_exact(&mut bytes).await.ok()?;
+    Greeting::from_bytes(&bytes)
 }
 
 /// Waits until the connection is closed. Peers send nothing more on a lifeline, so another byte also counts as its end.
@@ -157,6 +190,7 @@ async fn wait_for_end(stream: &mut Connection) {
 async fn accept(
     mut listener: Box<dyn Listener>,
     allowed: Vec<IpNet>,
+    greeting: watch::Receiver<Greeting>,
     node: mpsc::Sender<FirstBytes>,
 ) {
     let mut kept = JoinSet::new();
@@ -176,15 +210,16 @@ async fn accept(
                     continue;
                 };
                 let source = from.ip().to_canonical();
-                if !is_allowed(source, &allowed) {
+                // The proxy of a service mesh passes connections on from a loopback address.
+                if !source.is_loopback() && !is_allowed(source, &allowed) {
                     continue;
                 }
                 let from_one = sources.get(&source).copied().unwrap_or(0);
                 if kept.len() < MAX_ACCEPTED && from_one < MAX_ACCEPTED_PER_IP {
                     sources.insert(source, from_one + 1);
-                    let node = node.clone();
+                    let (greeting, node) = (*greeting.borrow(), node.clone());
                     kept.spawn(async move {
-                        keep(stream, SocketAddr::new(source, from.port()), node).await;
+                        keep(stream, SocketAddr::new(source, from.port()), greeting, node).await;
                         source
                     });
                 }
@@ -193,11 +228,18 @@ async fn accept(
     }
 }
 
-/// Keeps a connection open if the node accepts its first bytes.
-async fn keep(mut stream: Connection, from: SocketAddr, node: mpsc::Sender<FirstBytes>) {
-    let Ok(Some(bytes)) = timeout(FIRST_BYTES_TIMEOUT, read_first_bytes(&mut stream)).await else {
-        return;
+/// Greets, and keeps the connection open if the node accepts its first bytes.
+async fn keep(
+    mut stream: Connection,
+    from: SocketAddr,
+    greeting: Greeting,
+    node: mpsc::Sender<FirstBytes>,
+) {
+    let exchange = async {
+        stream.write_all(greeting.to_bytes()).await.ok()?;
+        read_first_bytes(&mut stream).await
     };
+    let Ok(Some(bytes)) = timeout(FIRST_BYTES_TIMEOUT, exchange).await else { return };
     let (answer, is_accepted) = oneshot::channel();
     let is_sent = node.send(FirstBytes { from, bytes, answer }).await.is_ok();
     // From here on this task only waits, so it gives its handle back.
@@ -209,7 +251,7 @@ async fn keep(mut stream: Connection, from: SocketAddr, node: mpsc::Sender<First
 
 async fn read_first_bytes(stream: &mut Connection) -> Option<Vec<u8>> {
     let len = usize::from(stream.read_u16().await.ok()?);
-    if len > MAX_DATAGRAM {
+    if len == 0 || len > MAX_DATAGRAM {
         return None;
     }
     let mut bytes = vec![0; len];
@@ -219,7 +261,7 @@ async fn read_first_bytes(stream: &mut Connection) -> Option<Vec<u8>> {
 
 #[cfg(test)]
 mod tests {
-    use std::io::{ErrorKind, Read};
+    use std::io::Read;
 
     use socket2::{Domain, Socket, Type};
     use tokio::net::TcpListener;
@@ -241,13 +283,15 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let addr = listener.local_addr().expect("it is bound");
         let (node, _first_bytes) = mpsc::channel(MAX_PENDING_FIRST_BYTES);
-        tokio::spawn(accept(Box::new(listener), Vec::new(), node));
+        let (_sender, greeting) = watch::channel(Greeting::Ready);
+        tokio::spawn(accept(Box::new(listener), Vec::new(), greeting, node));
         // A paused clock stands still while a blocking task runs, so no timeout closes a connection.
         let client = tokio::task::spawn_blocking(move || {
             let mut streams: Vec<_> = hosts.iter().map(|&host| connect_from(host, addr)).collect();
             let mut last = streams.pop().expect("there are hosts");
             assert_eq!(last.read(&mut [0]).expect("it is closed"), 0);
             for mut stream in streams {
+                stream.read_exact(&mut [0; Greeting::LEN]).expect("it is greeted");
                 stream.set_nonblocking(true).expect("a socket");
                 let error = stream.read(&mut [0]).expect_err("it is open");
                 assert_eq!(error.kind(), ErrorKind::WouldBlock);
@@ -279,7 +323,7 @@ mod tests {
         let (stream, from) = listener.accept().await.expect("a connection");
         let (node, _first_bytes) = mpsc::channel(MAX_PENDING_FIRST_BYTES);
         let accepted = Instant::now();
-        keep(Box::new(stream), from, node).await;
+        keep(Box::new(stream), from, Greeting::Ready, node).await;
         assert_eq!(accepted.elapsed(), Duration::from_secs(1));
     }
 }

@@ -105,6 +105,8 @@ impl Dns {
                     self.note_found(name, full_name);
                     return Ok(found);
                 }
+                // systemd-resolved refuses a name without a dot, instead of looking it up.
+                Err(error) if full_name.num_labels() == 1 && name_servers::is_refusal(&error) => {}
                 Err(error) => worst = std::cmp::max_by_key(worst, error, SeedError::severity),
             }
         }

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use chisme_proto::Contact;
+use chisme_proto::{Contact, MAX_SEEDS};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -69,14 +69,32 @@ pub(crate) struct Target {
     pub(super) port: u16,
 }
 
+type Lookups = JoinSet<Result<(usize, Vec<Contact>), SeedError>>;
+
 /// Waits for parallel look-ups until `until`, and returns their contacts in the order of their numbers.
 ///
 /// Returns an error if all look-ups have failed, or if some got no answer and the others found only this host. That would
 /// look like evidence that the node is the first one.
 pub(super) async fn gather(
-    mut lookups: JoinSet<Result<(usize, Vec<Contact>), SeedError>>,
+    lookups: Lookups,
     until: Instant,
 ) -> Result<Vec<Vec<Contact>>, SeedError> {
+    let (found, failed) = gather_with_error(lookups, until).await;
+    match failed {
+        Some(error) if found.is_empty() => Err(error),
+        None | Some(SeedError::NoSuchName | SeedError::NoData) => Ok(found),
+        Some(error) if found.iter().flatten().all(|contact| is_only_here(contact.addr.ip())) => {
+            Err(error)
+        }
+        Some(_) => Ok(found),
+    }
+}
+
+/// Like [`gather`], but returns all contacts together with the worst error.
+pub(super) async fn gather_with_error(
+    mut lookups: Lookups,
+    until: Instant,
+) -> (Vec<Vec<Contact>>, Option<SeedError>) {
     let mut found = Vec::new();
     let mut failed = None;
     loop {
@@ -95,14 +113,28 @@ pub(super) async fn gather(
     }
     found.sort_unstable_by_key(|&(number, _)| number);
     let found: Vec<Vec<Contact>> = found.into_iter().map(|(_, contacts)| contacts).collect();
-    match failed {
-        Some(error) if found.is_empty() => Err(error),
-        None | Some(SeedError::NoSuchName | SeedError::NoData) => Ok(found),
-        Some(error) if found.iter().flatten().all(|contact| is_only_here(contact.addr.ip())) => {
-            Err(error)
+    (found, failed)
+}
+
+/// Merges the lists: the first contact of each, then the second of each, and so on. Thus a name
+/// with hundreds of dead addresses does not displace the others. The shortest lists come first,
+/// because a seed with a single address is the most likely to be right.
+pub(super) fn interleave(mut lists: Vec<&[Contact]>) -> Vec<Contact> {
+    lists.sort_by_key(|contacts| contacts.len());
+    let longest = lists.last().map_or(0, |contacts| contacts.len());
+    let mut taken: Vec<Contact> = Vec::new();
+    for turn in 0..longest {
+        for list in &lists {
+            let Some(contact) = list.get(turn) else { continue };
+            if taken.len() == MAX_SEEDS {
+                return taken;
+            }
+            if !taken.contains(contact) {
+                taken.push(contact.clone());
+            }
         }
-        Some(_) => Ok(found),
     }
+    taken
 }
 
 /// Loopback does not count: other nodes of this host may listen there.

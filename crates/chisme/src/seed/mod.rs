@@ -49,6 +49,15 @@ pub enum SeedError {
     /// The lookup timed out.
     #[error("no answer in time")]
     Timeout,
+    /// Only some entries of a list have resolved. The node dials these, but does not take them for
+    /// the whole list.
+    #[error("{cause}")]
+    Partial {
+        /// The addresses of the other entries.
+        contacts: Vec<Contact>,
+        /// Why an entry has no address.
+        cause: Box<Self>,
+    },
     /// Any other error, for example no configured name server or an unreadable file.
     #[error("{0}")]
     Other(String),
@@ -62,7 +71,7 @@ impl SeedError {
             Self::NoData => 1,
             Self::Timeout => 2,
             Self::ServerFailure(_) => 3,
-            Self::NotAllowed(_) | Self::Other(_) => 4,
+            Self::NotAllowed(_) | Self::Partial { .. } | Self::Other(_) => 4,
         }
     }
 }

@@ -12,7 +12,7 @@ use hickory_resolver::net::runtime::TokioRuntimeProvider;
 use hickory_resolver::net::udp::UdpClientStream;
 use hickory_resolver::net::xfer::{DnsRequestSender, FirstAnswer};
 use hickory_resolver::net::{DnsError, NetError};
-use hickory_resolver::proto::op::{DnsRequest, DnsRequestOptions, Query};
+use hickory_resolver::proto::op::{DnsRequest, DnsRequestOptions, Query, ResponseCode};
 use hickory_resolver::proto::rr::{Name, RData, Record, RecordType};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -97,6 +97,11 @@ fn matching(records: &[Record], query: &Query) -> Option<Vec<RData>> {
         }
     }
     if found.is_empty() { None } else { Some(found) }
+}
+
+/// Returns whether a server has answered REFUSED.
+pub(super) fn is_refusal(error: &SeedError) -> bool {
+    *error == SeedError::ServerFailure(ResponseCode::Refused.to_string())
 }
 
 fn explain(server: SocketAddr, error: &NetError) -> SeedError {

@@ -8,7 +8,10 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::hosts::HostNames;
-use super::lookup::{GATHER_TIMEOUT, LOOKUP_TIMEOUT, NameService, ResolverSettings, gather};
+use super::lookup::{
+    GATHER_TIMEOUT, LOOKUP_TIMEOUT, NameService, ResolverSettings, gather, gather_with_error,
+    interleave,
+};
 use super::syntax::SeedKind;
 use super::{Seed, SeedError};
 
@@ -41,6 +44,35 @@ impl Resolver {
             .unwrap_or(Err(SeedError::Timeout))?;
         found.truncate(MAX_SEEDS);
         Ok(found)
+    }
+
+    /// Resolves a list of seeds that are separated by white space. A `#` starts a comment, which
+    /// ends with its line.
+    ///
+    /// Needs a tokio runtime with I/O and time enabled. Cancel safe.
+    ///
+    /// # Errors
+    /// [`SeedError`] if an entry is invalid or does not resolve. If others do, that is
+    /// [`SeedError::Partial`] with their addresses.
+    pub async fn resolve_list(&self, text: &str) -> Result<Vec<Contact>, SeedError> {
+        let until = Instant::now() + GATHER_TIMEOUT;
+        let lines = text
+            .trim_start_matches('\u{feff}')
+            .lines()
+            .map(|line| line.split('#').next().unwrap_or_default());
+        let mut lookups = JoinSet::new();
+        for (number, word) in lines.flat_map(str::split_whitespace).take(MAX_SEEDS).enumerate() {
+            let resolver = self.clone();
+            let seed = word.parse::<Seed>().map_err(|error| SeedError::Other(error.to_string()));
+            lookups.spawn(async move { Ok((number, resolver.contacts(&seed?).await?)) });
+        }
+        let (lists, failed) = gather_with_error(lookups, until).await;
+        let contacts = interleave(lists.iter().map(Vec::as_slice).collect());
+        match failed {
+            None => Ok(contacts),
+            Some(error) if contacts.is_empty() => Err(error),
+            Some(cause) => Err(SeedError::Partial { contacts, cause: Box::new(cause) }),
+        }
     }
 
     /// Returns the full DNS names that `seed` stands for. Empty for an address.

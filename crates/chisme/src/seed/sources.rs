@@ -11,9 +11,8 @@ use std::time::SystemTime;
 use chisme_proto::{Contact, Endpoints, IpNet, MAX_SEEDS, is_allowed};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::Instant;
 
-use super::lookup::{GATHER_TIMEOUT, LOOKUP_TIMEOUT, gather};
+use super::lookup::{LOOKUP_TIMEOUT, interleave};
 use super::{ParseSeedError, Resolver, Seed, SeedError};
 
 /// The future that [`SeedSource::contacts`] returns. It is boxed so that a node can hold sources of
@@ -40,6 +39,20 @@ pub trait SeedSource: Send + Sync + 'static {
     /// Default: none.
     fn full_names(&self) -> Vec<String> {
         Vec::new()
+    }
+}
+
+impl SeedSource for Box<dyn SeedSource> {
+    fn name(&self) -> String {
+        (**self).name()
+    }
+
+    fn contacts(&self) -> SeedFuture<'_> {
+        (**self).contacts()
+    }
+
+    fn full_names(&self) -> Vec<String> {
+        (**self).full_names()
     }
 }
 
@@ -112,10 +125,8 @@ pub(crate) fn dns_sources(
     Ok(sources)
 }
 
-/// A seed source that re-reads a file, with one seed per line, on each lookup.
-///
-/// Empty lines, lines that start with `#`, and seeds that are invalid or do not resolve are
-/// skipped.
+/// A seed source that re-reads a file on each lookup. [`Resolver::resolve_list`] describes the
+/// format.
 #[derive(Clone, Debug)]
 pub struct FileSeeds {
     path: PathBuf,
@@ -131,7 +142,7 @@ impl FileSeeds {
         Self { path, resolver }
     }
 
-    fn read(&self) -> Result<Vec<Seed>, SeedError> {
+    fn read(&self) -> Result<String, SeedError> {
         // Opening a named pipe would block the runtime until another process opens it too.
         let metadata = std::fs::metadata(&self.path).map_err(|error| self.error(error))?;
         if !metadata.is_file() {
@@ -140,23 +151,7 @@ impl FileSeeds {
         if metadata.len() > MAX_FILE_BYTES {
             return Err(self.error(format_args!("longer than {MAX_FILE_BYTES} bytes")));
         }
-        let text = std::fs::read_to_string(&self.path).map_err(|error| self.error(error))?;
-        let mut seeds = Vec::new();
-        for line in text.lines().map(str::trim) {
-            if line.is_empty() || line.starts_with('#') {
-                continue;
-            }
-            if seeds.len() == MAX_SEEDS {
-                break;
-            }
-            match line.parse() {
-                Ok(seed) => seeds.push(seed),
-                Err(error) => {
-                    tracing::warn!(target: "chisme::seed", file = %self.path.display(), "{error}");
-                }
-            }
-        }
-        Ok(seeds)
+        std::fs::read_to_string(&self.path).map_err(|error| self.error(error))
     }
 
     fn error(&self, cause: impl std::fmt::Display) -> SeedError {
@@ -170,38 +165,8 @@ impl SeedSource for FileSeeds {
     }
 
     fn contacts(&self) -> SeedFuture<'_> {
-        Box::pin(async {
-            let until = Instant::now() + GATHER_TIMEOUT;
-            let mut lookups = JoinSet::new();
-            for (number, seed) in self.read()?.into_iter().enumerate() {
-                let resolver = self.resolver.clone();
-                lookups.spawn(async move { Ok((number, resolver.contacts(&seed).await?)) });
-            }
-            let lines = gather(lookups, until).await?;
-            Ok(interleave(lines.iter().map(Vec::as_slice).collect()))
-        })
+        Box::pin(async { self.resolver.resolve_list(&self.read()?).await })
     }
-}
-
-/// Merges the lists: the first contact of each, then the second of each, and so on. Thus a name
-/// with hundreds of dead addresses does not displace the others. The shortest lists come first,
-/// because a seed with a single address is the most likely to be right.
-fn interleave(mut lists: Vec<&[Contact]>) -> Vec<Contact> {
-    lists.sort_by_key(|contacts| contacts.len());
-    let longest = lists.last().map_or(0, |contacts| contacts.len());
-    let mut taken: Vec<Contact> = Vec::new();
-    for turn in 0..longest {
-        for list in &lists {
-            let Some(contact) = list.get(turn) else { continue };
-            if taken.len() == MAX_SEEDS {
-                return taken;
-            }
-            if !taken.contains(contact) {
-                taken.push(contact.clone());
-            }
-        }
-    }
-    taken
 }
 
 /// The result of a source's last lookup.
@@ -338,11 +303,17 @@ impl Seeds {
     fn note(&self, n: usize, result: Result<Vec<Contact>, SeedError>, now: SystemTime) {
         let source = self.sources[n].name();
         let full_names = self.sources[n].full_names();
+        let (result, partial_failure) = match result {
+            Err(SeedError::Partial { contacts, cause }) => (Ok(contacts), Some(*cause)),
+            result => (result, None),
+        };
         let result = result.and_then(|contacts| self.restrict(contacts));
         let mut answers = self.answers.lock().unwrap_or_else(PoisonError::into_inner);
         let answer = &mut answers[n];
         let last = match &result {
-            Ok(contacts) => SeedOutcome::Found(contacts.len()),
+            Ok(contacts) => {
+                partial_failure.map_or(SeedOutcome::Found(contacts.len()), SeedOutcome::Failed)
+            }
             Err(error) => SeedOutcome::Failed(error.clone()),
         };
         if answer.last != last {

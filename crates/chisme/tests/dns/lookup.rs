@@ -131,7 +131,15 @@ async fn errors_are_distinguished() {
         server.fail("sick.test.", kind, Some(Fault::Code(ResponseCode::ServFail)));
         server.fail("mute.test.", kind, Some(Fault::Silence));
     }
+    for kind in [RecordType::A, RecordType::AAAA] {
+        for name in ["short.", "long.test."] {
+            server.fail(name, kind, Some(Fault::Code(ResponseCode::Refused)));
+        }
+    }
     let error = async |seed| look_up(&resolver, seed).await.expect_err(seed);
+    // That is the answer of systemd-resolved for a name without a dot.
+    assert_eq!(error("short").await, SeedError::NoSuchName);
+    assert!(matches!(error("long.test").await, SeedError::ServerFailure(_)));
     assert_eq!(error("missing.test").await, SeedError::NoSuchName);
     assert_eq!(error("_missing._udp.test").await, SeedError::NoSuchName);
     assert_eq!(error("mail.test").await, SeedError::NoData);

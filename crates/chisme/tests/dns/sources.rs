@@ -105,6 +105,7 @@ async fn file_is_reread_and_skips_bad_lines() {
         seeds.resolve_all(SystemTime::now).await.iter().map(|c| c.addr).collect();
     found.sort_unstable();
     assert_eq!(found, [addr("10.0.0.1:1"), addr("10.0.0.2:2")]);
+    assert!(matches!(seeds.status()[0].last, SeedOutcome::Failed(_)), "the list is not complete");
     std::fs::write(&file, "10.0.0.3:3\n").expect("written");
     assert_eq!(seeds.resolve_all(SystemTime::now).await, [contact(addr("10.0.0.3:3"))]);
     std::fs::remove_file(&file).expect("removed");

@@ -145,9 +145,9 @@ fn expect_closed(node: &Cluster, first: &[u8]) {
     stream.set_read_timeout(Some(SOON)).expect("not zero");
     stream.write_all(first).expect("it is open");
     match stream.read_to_end(&mut Vec::new()) {
-        Ok(0) => {}
+        Ok(chisme_proto::Greeting::LEN) => {}
         Err(error) if error.kind() == ErrorKind::ConnectionReset => {}
-        other => panic!("a stranger gets no answer: {other:?}"),
+        other => panic!("a stranger gets only the greeting: {other:?}"),
     }
 }
 

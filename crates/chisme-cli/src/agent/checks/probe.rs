@@ -5,12 +5,12 @@ use std::io;
 use std::process::Stdio;
 
 use chisme_terminal::system;
-use rustix::process::{Pid, Signal, kill_process_group};
 
 use super::http;
 use super::published::PublishedPort;
 use super::tcp::{Dialer, Failure};
 use crate::agent::desired::check::{CheckResult, Health};
+use crate::agent::shell::{self, ProcessGroup};
 use crate::api::health_check::{Check, CheckPlan};
 
 /// Runs a check once. With `port`, the service must also listen where it is published.
@@ -53,28 +53,9 @@ async fn run_target(plan: &CheckPlan, dialer: &Dialer) -> Result<CheckResult, Fa
 }
 
 async fn run_command(command: &str) -> Result<(), Failure> {
-    let mut shell = tokio::process::Command::new("sh");
-    // A check may come from a program that does not know the cookie.
-    crate::config::secret_variables::remove_secrets(shell.as_std_mut());
-    shell.args(["-c", command]).process_group(0);
-    shell.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    let mut shell = shell.spawn()?;
-    let mut group = ProcessGroup(shell.id().and_then(|id| Pid::from_raw(id.cast_signed())));
-    let status = shell.wait().await?;
-    group.0 = None;
+    let mut shell = shell::command(command).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
+    let status = ProcessGroup::of(&shell).wait(&mut shell).await?;
     if status.success() { Ok(()) } else { Err(status.to_string().into()) }
-}
-
-/// The processes of a command. Dropping it kills them.
-struct ProcessGroup(Option<Pid>);
-
-impl Drop for ProcessGroup {
-    fn drop(&mut self) {
-        if let Some(leader) = self.0 {
-            // They may have ended meanwhile.
-            let _ = kill_process_group(leader, Signal::KILL);
-        }
-    }
 }
 
 /// Returns the text of a failure for the operator.

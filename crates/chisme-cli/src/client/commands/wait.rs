@@ -44,6 +44,12 @@ async fn missing(args: &WaitArgs, target: &Target) -> anyhow::Result<Vec<String>
     if up < args.members {
         missing.push(format!("{up} of {} members are up", args.members));
     }
+    // The members of an agent that is not ready may be the wrong cluster, or only a part of it.
+    if up > 1
+        && let Some(why) = agent.status().await?.not_ready
+    {
+        missing.push(format!("the agent is not ready: {why}"));
+    }
     for service in &args.service {
         if agent.instances(service).await?.is_empty() {
             missing.push(format!("no instance of {service} is running"));

@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use chisme::seed::Seed;
 use chisme::{Encryption, IpNet, NodeName, Preset};
 use chisme_proto::ClusterName;
 use chisme_proto::VersionRange;
@@ -13,9 +12,11 @@ use tracing_subscriber::filter::Targets;
 
 use super::values;
 use crate::api::cookie_text::CookieText;
+use crate::config::advertised::Advertised;
 use crate::config::dns_domain::Domain;
 use crate::config::host_address::HostAddress;
 use crate::config::node_name;
+use crate::config::seed_setting::SeedList;
 use crate::logging;
 
 /// All settings of an agent: `chisme agent` and `chisme check` take them.
@@ -87,29 +88,24 @@ pub(crate) struct AgentArgs {
     pub(crate) allow: Vec<IpNet>,
     /// Address that other nodes try first to reach this node, once per address family. A local
     /// interface or network, such as eth1 or 10.0.0.0/8, selects this host's address on it and
-    /// tracks changes. Port 0 means the bound port. [default: detected]
+    /// tracks changes. A host name is resolved every 30 s. Port 0 means the bound port. [default:
+    /// detected]
     #[arg(
         long,
-        value_name = "ADDR:PORT|eth1|NETWORK",
+        value_name = "ADDR:PORT|eth1|NETWORK|HOST",
         value_delimiter = ',',
         help_heading = "Network"
     )]
-    pub(crate) advertise: Vec<HostAddress>,
+    pub(crate) advertise: Vec<Advertised>,
     /// Seed to join the cluster through (repeatable): ip:port, host[:port], _service._proto.domain
-    /// (SRV), dns+name[:port], dnssrv+name or name@host[:port]; `none` disables seeding. [default:
+    /// (SRV), dns+name[:port], dnssrv+name or name@host[:port]. file:PATH and exec:COMMAND read
+    /// seeds from a file or a command's output; `none` disables seeding. [default:
     /// $CLUSTER_DNS_NAME, else malla.local]
-    #[arg(
-        long,
-        value_name = "SEED",
-        value_delimiter = ',',
-        num_args = 1..,
-        value_parser = values::seed,
-        help_heading = "Network"
-    )]
-    pub(crate) connect: Vec<Seed>,
-    /// Report ready only after the agent has joined, or when its seeds resolve only to itself.
-    /// Enable this if the seeds list all running nodes, as on Kubernetes. When disabled, the agent
-    /// also starts a new cluster if no node is running at any seed.
+    #[arg(long, value_name = "SEED", num_args = 1.., help_heading = "Network")]
+    pub(crate) connect: Vec<SeedList>,
+    /// Report ready only when a ready node has accepted the agent, or when it has tried its seeds
+    /// and none rejects it. While it reaches nobody, it also waits for silent seeds. Enable this if
+    /// the seeds list all running nodes, as on Kubernetes.
     #[arg(long, value_name = "BOOL", action = ArgAction::Set, default_value_t = false, help_heading = "Network")]
     pub(crate) require_seeds: bool,
     /// DNS server for resolving seeds and health checks, instead of the system resolver
@@ -199,6 +195,10 @@ pub(crate) struct AgentArgs {
     /// Print cluster events to stdout in this format.
     #[arg(long, value_name = "FORMAT", help_heading = "Process")]
     pub(crate) events: Option<EventFormat>,
+    /// Leave the cluster and exit when standard input closes. Use it if another program starts the
+    /// agent with a pipe, so that the agent does not outlive that program.
+    #[arg(long, value_name = "BOOL", action = ArgAction::Set, default_value_t = false, help_heading = "Process")]
+    pub(crate) exit_on_stdin_close: bool,
     /// Log level on stderr: off, error, warn, info, debug, trace, or target=level,...
     #[arg(
         long,

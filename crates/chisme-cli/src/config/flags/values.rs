@@ -33,10 +33,6 @@ pub(super) fn network(text: &str) -> Result<IpNet, String> {
     network.map_err(|_| "expected a network, such as 10.0.0.0/8 or fd00::/8".to_owned())
 }
 
-pub(super) fn seed(text: &str) -> Result<Seed, ParseSeedError> {
-    text.trim().parse()
-}
-
 /// Parses a peer to connect to: a seed, except for `none`.
 pub(super) fn peer(text: &str) -> Result<Seed, String> {
     if text == "none" {

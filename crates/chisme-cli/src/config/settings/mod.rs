@@ -20,10 +20,12 @@ use chisme_terminal::UsageError;
 use clap::{ArgMatches, FromArgMatches};
 
 use self::origin::{Origin, Sources};
+use super::advertised::without_host_names;
 use super::cookie::sources::CookieSources;
 use super::file::ConfigFile;
 use super::flags::{self, AgentArgs, RELOADABLE_SETTINGS};
-use super::host_address::{advertised, bound};
+use super::host_address::bound;
+use super::seed_setting::SeedSetting;
 use crate::api::services::Offer;
 use crate::process::home_dir::tilde;
 
@@ -46,9 +48,10 @@ pub(crate) struct Settings {
     pub(crate) name: NodeName,
     pub(crate) cookie: CookieSources,
     pub(crate) bind: Vec<SocketAddr>,
+    /// Without the addresses of host names, until the agent has resolved them.
     pub(crate) advertise: Vec<SocketAddr>,
     /// The seeds. Empty if the user wants none.
-    pub(crate) seeds: Vec<String>,
+    pub(crate) seeds: Vec<SeedSetting>,
     /// The services of the configuration file, by id.
     pub(crate) services: BTreeMap<String, Offer>,
 }
@@ -79,7 +82,7 @@ impl Settings {
             let dns = sources.origin("dns");
             return Err(UsageError::new(format!("{http} and {dns} cannot have the same address")));
         }
-        let advertise = advertised(&args.advertise).map_err(|problem| {
+        let advertise = without_host_names(&args.advertise).map_err(|problem| {
             UsageError::new(format!("{}: {problem}", sources.origin("advertise")))
         })?;
         let services = record::services(&sources.file)?;
@@ -191,18 +194,15 @@ fn bind_addresses(args: &AgentArgs, sources: &Sources) -> Result<Vec<SocketAddr>
         .map_err(|problem| UsageError::new(format!("{}: {problem}", sources.origin("bind"))))
 }
 
-fn seeds(args: &AgentArgs, sources: &Sources) -> Result<Vec<String>, UsageError> {
+fn seeds(args: &AgentArgs, sources: &Sources) -> Result<Vec<SeedSetting>, UsageError> {
     if args.connect.is_empty() {
-        return Ok(vec![DEFAULT_SEED.to_owned()]);
+        return Ok(vec![SeedSetting::Name(DEFAULT_SEED.to_owned())]);
     }
-    let mut seeds = Vec::new();
-    for seed in &args.connect {
-        seeds.push(seed.to_string());
-    }
-    if seeds == ["none"] {
-        return Ok(Vec::new());
-    }
-    if seeds.iter().any(|seed| seed == "none") {
+    let seeds: Vec<SeedSetting> = args.connect.iter().flat_map(|list| list.0.clone()).collect();
+    if seeds.contains(&SeedSetting::Name("none".to_owned())) {
+        if seeds.len() == 1 {
+            return Ok(Vec::new());
+        }
         let origin = sources.origin("connect");
         return Err(UsageError::new(format!(
             "{origin}: \"none\" cannot be combined with other seeds"

@@ -6,6 +6,7 @@ use std::io::Write;
 use chisme::Preset;
 
 use super::*;
+use crate::config::seed_setting::names;
 
 fn load(flags: &[&str]) -> Result<Settings, String> {
     let words: Vec<OsString> =
@@ -35,7 +36,7 @@ fn name_alone_gives_defaults() {
     let settings = valid(&["--sname", "n1@a"]);
     assert_eq!(settings.name.as_str(), "n1@a");
     assert_eq!(settings.args.cluster.as_str(), "default");
-    assert_eq!(settings.seeds, [DEFAULT_SEED]);
+    assert_eq!(names(&settings.seeds), [DEFAULT_SEED]);
     assert_eq!(settings.sources.origin("connect"), Origin::Default);
     assert!(settings.bind.is_empty() && settings.args.lifelines);
     assert_eq!(settings.args.encrypt, chisme::Encryption::Off);
@@ -51,13 +52,13 @@ fn flag_replaces_value_of_file() {
     let settings = valid(&["--config", path]);
     assert_eq!(settings.name.as_str(), "f@a");
     assert_eq!(settings.args.cluster.as_str(), "from-file");
-    assert_eq!(settings.seeds, ["a.x", "b.x"]);
+    assert_eq!(names(&settings.seeds), ["a.x", "b.x"]);
     assert_eq!((settings.args.lifelines, settings.args.max_members), (false, Some(7)));
     let flags = ["--config", path, "--name", "n@a.b", "--cluster", "flag", "--connect", "c.x"];
     let settings = valid(&[&flags[..], &["--lifelines=true"]].concat());
     assert_eq!(settings.name.as_str(), "n@a.b", "--name outranks the file's sname");
     assert_eq!(settings.args.cluster.as_str(), "flag");
-    assert_eq!(settings.seeds, ["c.x"]);
+    assert_eq!(names(&settings.seeds), ["c.x"]);
     assert_eq!(settings.sources.origin("connect").to_string(), "--connect");
     assert!(settings.args.lifelines);
     assert_eq!(settings.text("connect").as_deref(), Some("c.x"));
@@ -68,7 +69,9 @@ fn none_turns_seeding_off() {
     let seeds = |more: &[&str]| load(&[&["--sname", "n@a", "--connect"], more].concat());
     assert!(seeds(&["none"]).is_ok_and(|settings| settings.seeds.is_empty()));
     let several = seeds(&["x.y", "10.0.0.7:4747", "--connect", "z.y"]);
-    assert!(several.is_ok_and(|settings| settings.seeds == ["x.y", "10.0.0.7:4747", "z.y"]));
+    assert!(
+        several.is_ok_and(|settings| names(&settings.seeds) == ["x.y", "10.0.0.7:4747", "z.y"])
+    );
     assert!(refused(&["--sname", "n@a", "--connect", "none", "x.y"]).contains("be combined"));
 }
 

@@ -61,6 +61,18 @@ pub(crate) struct Proof {
 #[bincode(crate = "crate::wire::codec")]
 pub(crate) struct Welcome {
     pub(crate) nonce: Nonce,
+    /// Whether the sender is ready.
+    pub(crate) is_ready: bool,
+    pub(crate) rejection: Option<SeedRejection>,
+}
+
+/// A seed that has rejected the sender of a Welcome, or one of its peers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, BorrowDecode)]
+#[bincode(crate = "crate::wire::codec")]
+pub(crate) struct SeedRejection {
+    pub(crate) seed: SocketAddr,
+    /// For how many more seconds the rejection counts.
+    pub(crate) seconds: u8,
 }
 
 /// A refusal, as it travels. Either side may refuse. A node believes a newcomer that returns its `challenge`, and

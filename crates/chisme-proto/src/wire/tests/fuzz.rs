@@ -160,7 +160,7 @@ impl Parts {
                 sibling_port: self.port,
             }),
             Body::Proof(Proof { nonce, challenge, versions, to: addr }),
-            Body::Welcome(Welcome { nonce }),
+            Body::Welcome(Welcome { nonce, is_ready: true, rejection: None }),
             Body::Refused(RefusalBody { nonce, challenge, code, versions, addr: maybe_addr }),
             Body::Updates(write_updates(&self.updates).into()),
             Body::Echo(token.into()),

@@ -158,7 +158,11 @@ fn proof_and_welcome() {
     let proof =
         Proof { nonce: NONCE, challenge: CHALLENGE, versions: VERSIONS, to: addr("10.0.0.9:4747") };
     check_body("proof", &sender(), &Body::Proof(proof));
-    check_body("welcome", &sender(), &Body::Welcome(Welcome { nonce: NONCE }));
+    check_body(
+        "welcome",
+        &sender(),
+        &Body::Welcome(Welcome { nonce: NONCE, is_ready: true, rejection: None }),
+    );
 }
 
 #[test]
@@ -188,7 +192,7 @@ fn refusal_codes() {
 
 #[test]
 fn further_addresses() {
-    let welcome = Body::Welcome(Welcome { nonce: NONCE });
+    let welcome = Body::Welcome(Welcome { nonce: NONCE, is_ready: true, rejection: None });
     for (name, mut sender) in
         [("further addresses", sender()), ("further addresses, both families", large_sender())]
     {

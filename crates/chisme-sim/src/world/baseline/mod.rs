@@ -98,9 +98,9 @@ impl Baseline {
                 }
             }
             Input::Timeout => return self.fire(now),
-            Input::SeedsResolved(contacts) | Input::SeedsUnanswered(contacts) => {
-                self.announce(contacts, &mut effects)
-            }
+            Input::SeedsResolved(contacts)
+            | Input::SeedsMissing(contacts)
+            | Input::SeedsUnanswered(contacts) => self.announce(contacts, &mut effects),
             Input::Command(Command::Assume(members)) => self.assume(members, &mut effects),
             Input::Command(Command::Leave) => {
                 _ = self.foca.leave_cluster(&mut effects);

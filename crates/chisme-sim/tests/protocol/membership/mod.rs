@@ -13,5 +13,6 @@ mod name_conflict;
 mod partition;
 mod random_faults;
 mod restart;
+mod right_cluster;
 mod stale_datagrams;
 mod tombstones;

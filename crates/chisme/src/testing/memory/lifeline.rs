@@ -23,9 +23,10 @@ impl AsyncRead for Lifeline {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        let before = buffer.filled().len();
         let result = ready!(Pin::new(&mut self.stream).poll_read(cx, buffer));
-        // The peer sends nothing but its close. If that is lost, the connection stays half open.
-        if self.state.lock().connects(self.peer, self.local) {
+        // TCP would repeat the greeting. If the close is lost, the connection stays half open.
+        if buffer.filled().len() > before || self.state.lock().connects(self.peer, self.local) {
             Poll::Ready(result)
         } else {
             Poll::Pending

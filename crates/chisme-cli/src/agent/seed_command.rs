@@ -1,0 +1,157 @@
+//! Seeds from the output of a command: `--connect exec:COMMAND`.
+//!
+//! A lookup uses the last output, and asks for a new run. The command runs as soon as its pause is
+//! over, and a changed output causes another lookup. So after the first run, neither a slow command
+//! nor the pause delays the other seeds.
+
+use std::collections::BTreeSet;
+use std::process::Stdio;
+use std::sync::Arc;
+use std::time::Duration;
+
+use chisme::Cluster;
+use chisme::seed::{Resolver, SeedError, SeedFuture, SeedSource};
+use chisme_terminal::system;
+use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::sync::{Notify, watch};
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use super::shell::{self, ProcessGroup};
+use crate::config::seed_setting::command_name;
+
+/// The pause after a run, because cloud APIs throttle their clients. It doubles with each further
+/// failure, and has up to a quarter of jitter on top.
+const MIN_PAUSE: Duration = Duration::from_secs(15);
+const MAX_PAUSE: Duration = Duration::from_secs(120);
+
+const TIME_LIMIT: Duration = Duration::from_secs(20);
+
+/// The limit of stdout, and of stderr.
+const MAX_OUTPUT_BYTES: u64 = 64 << 10;
+
+/// How much of the last line on stderr is reported, in characters.
+const MAX_MESSAGE_CHARS: usize = 200;
+
+/// The stdout of a run, or why it has failed.
+type Outcome = Result<String, String>;
+
+/// Clones share one command. Dropping the last one kills it.
+#[derive(Clone)]
+pub(super) struct CommandSeeds {
+    name: String,
+    resolver: Resolver,
+    wanted: Arc<Notify>,
+    /// None until the first run has ended.
+    last: watch::Receiver<Option<Outcome>>,
+    _task: Arc<JoinSet<()>>,
+}
+
+impl CommandSeeds {
+    /// The command does not run before `node` has the started node.
+    pub(super) fn start(
+        command: &str,
+        resolver: Resolver,
+        node: watch::Receiver<Option<Cluster>>,
+    ) -> Self {
+        let wanted = Arc::new(Notify::new());
+        let (outcomes, last) = watch::channel(None);
+        let mut task = JoinSet::new();
+        task.spawn(run_on_demand(command.to_owned(), node, Arc::clone(&wanted), outcomes));
+        Self { name: command_name(command), resolver, wanted, last, _task: Arc::new(task) }
+    }
+}
+
+impl SeedSource for CommandSeeds {
+    fn name(&self) -> String {
+        self.name.clone()
+    }
+
+    fn contacts(&self) -> SeedFuture<'_> {
+        self.wanted.notify_one();
+        let mut last = self.last.clone();
+        Box::pin(async move {
+            _ = last.wait_for(Option::is_some).await;
+            let outcome = last.borrow().clone().ok_or(SeedError::Timeout)?;
+            self.resolver.resolve_list(&outcome.map_err(SeedError::Other)?).await
+        })
+    }
+}
+
+async fn run_on_demand(
+    command: String,
+    mut node: watch::Receiver<Option<Cluster>>,
+    wanted: Arc<Notify>,
+    outcomes: watch::Sender<Option<Outcome>>,
+) {
+    _ = node.wait_for(Option::is_some).await;
+    let Some(cluster) = node.borrow().clone() else { return };
+    let mut failures = 0;
+    loop {
+        wanted.notified().await;
+        let outcome = match timeout(TIME_LIMIT, run(&command, &cluster)).await {
+            Ok(outcome) => outcome,
+            Err(_) => Err(format!("the command was killed after {TIME_LIMIT:?}")),
+        };
+        failures = if outcome.is_ok() { 0 } else { failures + 1 };
+        let last = outcomes.send_replace(Some(outcome.clone()));
+        // A lookup asks for another run, so a mere change of order must not cause one.
+        if last.is_none_or(|last| words(&last) != words(&outcome)) {
+            // This fails only if the node has stopped.
+            _ = cluster.refresh_seeds().await;
+        }
+        sleep(pause(failures).mul_f64(rand::random_range(1.0..1.25))).await;
+    }
+}
+
+fn words(outcome: &Outcome) -> Result<BTreeSet<&str>, &String> {
+    outcome.as_ref().map(|output| output.split_whitespace().collect())
+}
+
+/// Returns the pause after so many failures in a row, without jitter.
+fn pause(failures: u32) -> Duration {
+    MIN_PAUSE.saturating_mul(2_u32.saturating_pow(failures.saturating_sub(1))).min(MAX_PAUSE)
+}
+
+async fn run(command: &str, cluster: &Cluster) -> Outcome {
+    let address = cluster.snapshot().local().endpoints.iter().next();
+    let mut shell = shell::command(command);
+    shell.env("CHISME_NODE_NAME", cluster.name().as_str());
+    shell.env("CHISME_NODE_ADDRESS", address.map(|addr| addr.to_string()).unwrap_or_default());
+    shell.stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut shell =
+        shell.spawn().map_err(|error| format!("cannot start sh: {}", system(&error)))?;
+    let group = ProcessGroup::of(&shell);
+    let stdout = read(shell.stdout.take().expect("it is piped"));
+    let stderr = read(shell.stderr.take().expect("it is piped"));
+    let (stdout, stderr) = tokio::try_join!(stdout, stderr)?;
+    let status = group.wait(&mut shell).await.map_err(|error| system(&error))?;
+    if status.success() {
+        return Ok(stdout);
+    }
+    let last_line = stderr.trim().lines().last().unwrap_or("no message");
+    let printable = last_line.chars().filter(|character| !character.is_control());
+    let message: String = printable.take(MAX_MESSAGE_CHARS).collect();
+    Err(format!("the command has failed ({status}): {message}"))
+}
+
+async fn read(pipe: impl AsyncRead + Unpin) -> Outcome {
+    let mut bytes = Vec::new();
+    let mut pipe = pipe.take(MAX_OUTPUT_BYTES + 1);
+    pipe.read_to_end(&mut bytes).await.map_err(|error| system(&error))?;
+    if pipe.limit() == 0 {
+        return Err(format!("the command has printed more than {MAX_OUTPUT_BYTES} bytes"));
+    }
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pause_doubles_after_repeated_failures() {
+        let seconds = [0, 1, 2, 3, 4, u32::MAX].map(|failures| pause(failures).as_secs());
+        assert_eq!(seconds, [15, 15, 30, 60, 120, 120]);
+    }
+}

@@ -1,0 +1,100 @@
+//! Parses `--advertise`, and resolves the host names in it.
+
+use std::net::{IpAddr, SocketAddr};
+use std::str::FromStr;
+
+use chisme::seed::{Resolver, Seed};
+
+use super::host_address::{self, HostAddress};
+
+/// One entry of `--advertise`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Advertised {
+    Address(HostAddress),
+    /// Port 0 stands for the bound port.
+    HostName(String, u16),
+}
+
+impl FromStr for Advertised {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let error = match text.parse() {
+            Ok(address) => return Ok(Self::Address(address)),
+            Err(error) => error,
+        };
+        let (host, port) = host_address::split(text.trim(), 0);
+        let has_letter = host.contains(|character: char| character.is_ascii_alphabetic());
+        if has_letter && !host.contains(':') && format!("dns+{host}").parse::<Seed>().is_ok() {
+            return Ok(Self::HostName(host.to_owned(), port));
+        }
+        Err(error)
+    }
+}
+
+impl Advertised {
+    pub(crate) fn may_change(&self) -> bool {
+        match self {
+            Self::Address(address) => address.may_change(),
+            Self::HostName(..) => true,
+        }
+    }
+
+    pub(crate) const fn is_host_name(&self) -> bool {
+        matches!(self, Self::HostName(..))
+    }
+}
+
+/// Returns the addresses of the entries that need no lookup.
+///
+/// # Errors
+/// Why other nodes could not use them.
+pub(crate) fn without_host_names(entries: &[Advertised]) -> Result<Vec<SocketAddr>, String> {
+    let mut addresses = Vec::new();
+    for entry in entries {
+        if let Advertised::Address(address) = entry {
+            addresses.push(address.clone());
+        }
+    }
+    host_address::advertised(&addresses)
+}
+
+/// Returns the addresses to advertise now. A host name fills the families that are still free.
+///
+/// # Errors
+/// Why other nodes could not use them.
+pub(crate) async fn resolve(
+    entries: &[Advertised],
+    resolver: &Resolver,
+) -> Result<Vec<SocketAddr>, String> {
+    let mut addrs = without_host_names(entries)?;
+    for entry in entries {
+        let Advertised::HostName(host, port) = entry else { continue };
+        for ip in addresses_of(host, resolver).await? {
+            if addrs.iter().all(|known| known.is_ipv4() != ip.is_ipv4()) {
+                addrs.push(SocketAddr::new(ip, *port));
+            }
+        }
+    }
+    Ok(addrs)
+}
+
+async fn addresses_of(host: &str, resolver: &Resolver) -> Result<Vec<IpAddr>, String> {
+    let mut ips = resolver.addresses(host).await.map_err(|error| {
+        let interfaces = host_address::list();
+        format!(
+            "cannot resolve {host}: {error}; it is no interface either: this host has {interfaces}"
+        )
+    })?;
+    // Debian's hosts file gives the host's own name the address 127.0.1.1.
+    let wants_loopback = host.eq_ignore_ascii_case("localhost");
+    ips.retain(|ip| {
+        ip.is_loopback() == wants_loopback && !ip.is_unspecified() && !ip.is_multicast()
+    });
+    if ips.is_empty() {
+        return Err(format!(
+            "{host} has no address that other hosts can reach: check DNS and /etc/hosts"
+        ));
+    }
+    Ok(ips)
+}

@@ -1,0 +1,109 @@
+//! Parses `--connect`. Files and commands are not part of [`Seed`], so the API cannot name them.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::str::FromStr;
+
+use chisme::seed::{ParseSeedError, Seed};
+
+/// One entry of `--connect`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum SeedSetting {
+    /// An address or a DNS name: a valid [`Seed`].
+    Name(String),
+    File(PathBuf),
+    Command(String),
+}
+
+/// One value of `--connect`: entries that are separated by commas. A command may contain commas, so
+/// it takes the rest of the value.
+#[derive(Clone, Debug)]
+pub(crate) struct SeedList(pub(crate) Vec<SeedSetting>);
+
+impl FromStr for SeedList {
+    type Err = String;
+
+    fn from_str(mut text: &str) -> Result<Self, String> {
+        let mut entries = Vec::new();
+        while !text.trim_start().starts_with("exec:")
+            && let Some((entry, rest)) = text.split_once(',')
+        {
+            entries.push(entry.parse()?);
+            text = rest;
+        }
+        entries.push(text.parse()?);
+        Ok(Self(entries))
+    }
+}
+
+impl FromStr for SeedSetting {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let text = text.trim();
+        match text.split_once(':') {
+            Some(("file", "")) => Err("expected a path after file:".to_owned()),
+            Some(("exec", "")) => Err("expected a command after exec:".to_owned()),
+            Some(("file", path)) => Ok(Self::File(path.into())),
+            Some(("exec", command)) => Ok(Self::Command(command.to_owned())),
+            _ => {
+                let seed: Seed = text.parse().map_err(|error: ParseSeedError| {
+                    format!("{error}, or file:PATH or exec:COMMAND")
+                })?;
+                Ok(Self::Name(seed.to_string()))
+            }
+        }
+    }
+}
+
+impl fmt::Display for SeedSetting {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Name(name) => f.write_str(name),
+            Self::File(path) => write!(f, "file:{}", path.display()),
+            Self::Command(command) => f.write_str(&command_name(command)),
+        }
+    }
+}
+
+/// Returns the addresses and DNS names among the seeds.
+pub(crate) fn names(seeds: &[SeedSetting]) -> Vec<String> {
+    let mut names = Vec::new();
+    for seed in seeds {
+        if let SeedSetting::Name(name) = seed {
+            names.push(name.clone());
+        }
+    }
+    names
+}
+
+/// Returns what the log and the status call a command. Its arguments and variables may be secret.
+pub(crate) fn command_name(command: &str) -> String {
+    let first_word = command.split_whitespace().next().unwrap_or_default();
+    format!("exec:{}", if first_word.contains('=') { "sh" } else { first_word })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn command_takes_the_rest_of_the_value() {
+        let list: SeedList = "a.test, file:/seeds,exec:aws Name=a,Values=b".parse().expect("valid");
+        let expected = [
+            SeedSetting::Name("a.test".to_owned()),
+            SeedSetting::File("/seeds".into()),
+            SeedSetting::Command("aws Name=a,Values=b".to_owned()),
+        ];
+        assert_eq!(list.0, expected);
+        for wrong in ["", "a.test,", "file:", "exec: "] {
+            assert!(wrong.parse::<SeedList>().is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn name_of_a_command_has_no_secret() {
+        assert_eq!(command_name("psql postgres://me:secret@db"), "exec:psql");
+        assert_eq!(command_name("PGPASSWORD='a secret' psql"), "exec:sh");
+    }
+}
