@@ -55,6 +55,8 @@ struct Stream {
     last: u64,
     /// When that number became known.
     changed: Instant,
+    /// Whether the readers have got one of its messages.
+    is_read: bool,
     end: End,
 }
 
@@ -236,8 +238,14 @@ impl PubSub {
                 self.log.remove_messages_of(oldest);
             }
         }
-        let stream =
-            Stream { name: name.clone(), next: 1, last: 0, changed: cx.now, end: End::Open(None) };
+        let stream = Stream {
+            name: name.clone(),
+            next: 1,
+            last: 0,
+            changed: cx.now,
+            is_read: false,
+            end: End::Open(None),
+        };
         self.streams.all.insert(origin, stream);
     }
 
@@ -283,10 +291,11 @@ impl PubSub {
             }
             self.end_earlier_sessions(origin, cx);
             self.deliver(&name, &id, cx);
-            if let Some(Stream { end: End::Open(delivered), .. }) =
-                self.streams.all.get_mut(&origin)
-            {
-                *delivered = Some(cx.now);
+            if let Some(stream) = self.streams.all.get_mut(&origin) {
+                stream.is_read = true;
+                if let End::Open(delivered) = &mut stream.end {
+                    *delivered = Some(cx.now);
+                }
             }
         }
         if let Some(current) = cx.members.find(origin.hash).map(Entry::origin)
@@ -302,8 +311,15 @@ impl PubSub {
         if is_up(&origin, cx) {
             return false;
         }
-        let mut sessions = self.streams.of_name(origin);
-        sessions.any(|(other, stream)| other.session > origin.session && stream.has_begun())
+        // After a clock was set back, a session with a lower number may have come later. So a
+        // replaced session must not begin after another one has.
+        let sender = cx.members.find(origin.hash);
+        let is_replaced = sender.is_some_and(|sender| sender.id().session > origin.session);
+        let is_unread = self.streams.all.get(&origin).is_some_and(|stream| !stream.is_read);
+        self.streams.of_name(origin).any(|(other, stream)| {
+            let is_later = other.session > origin.session && stream.has_begun();
+            is_later || is_replaced && is_unread && stream.is_read
+        })
     }
 
     /// Ends the earlier sessions of a sender, so that `Missed` comes before the messages of this

@@ -9,7 +9,7 @@ use rand::rngs::ChaCha8Rng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
-use super::fixtures::settled;
+use super::fixtures::{settled, texts};
 
 const LABELS: [&str; 5] = ["n0", "n1", "n2", "n3", "n4"];
 
@@ -162,5 +162,36 @@ fn no_missed_comes_long_after_the_faults() {
         }
         cluster.run_for(secs(5));
         assert_eq!(cluster.missed(), before, "seed {seed}");
+    }
+}
+
+/// All nodes but one restart, and the sender's clock was set back. So its new session has a lower
+/// number than its old one, of which only the frozen node knows.
+#[test]
+fn message_of_an_unknown_earlier_process_does_not_follow_a_newer_one() {
+    for seed in few_seeds(10, 40) {
+        let mut cluster = settled(5, seed);
+        cluster.publish("n1", "cache", "old");
+        cluster.run_for(millis(100 + 100 * (seed % 10)));
+        cluster.leave("n1");
+        cluster.run_for(secs(1));
+        cluster.freeze("n4");
+        cluster.setup("n1").clock_offset = -3_600;
+        for label in &LABELS[..4] {
+            if cluster.is_running(label) {
+                cluster.kill(label);
+            }
+        }
+        for label in &LABELS[..4] {
+            cluster.start(label);
+        }
+        cluster.run_for(secs(10));
+        cluster.publish("n1", "cache", "new");
+        cluster.run_for(secs(2));
+        cluster.thaw("n4");
+        cluster.run_for(secs(30));
+        for label in ["n0", "n2", "n3"] {
+            assert_eq!(texts(&cluster, label), ["new"], "seed {seed}, {label}");
+        }
     }
 }
