@@ -24,7 +24,7 @@ eventually() {
 
 ip link set lo up
 dir=$(mktemp -d)
-trap 'database pg_ctl stop || true; rm -rf "$dir"' EXIT
+trap 'kill $(jobs -p); wait; database pg_ctl stop || true; rm -rf "$dir"' EXIT
 cd "$dir"
 chmod 755 .
 install -d -o nobody data
