@@ -10,7 +10,7 @@ fn page_shows_a_partition_while_it_lasts() {
     let spec = |number: u8| {
         let host = net.host(number);
         let spec = Spec::named(&format!("n{number}")).on(host).bind(&format!("{}:4747", host.ip()));
-        spec.seeds(&["10.77.0.1:4747"]).args(&["--http", "127.0.0.1:4780", "--preset", "fast"])
+        spec.seeds(&["10.77.0.1:4747"]).args(&["--http", "127.0.0.1:4780", "--down-after", "2s"])
     };
     let agents = [1, 2, 3].map(|number| spec(number).start_ready());
     agents[0].expect_view(&["n2@chisme.test", "n3@chisme.test"]);

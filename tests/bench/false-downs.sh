@@ -17,6 +17,11 @@ loss() {
     nft flush chain inet chisme in
     sleep 5
 }
+busy_cores() {
+    timeout "$seconds" sh -c 'while :; do :; done' &
+    timeout "$seconds" sh -c 'while :; do :; done' &
+    sleep "$seconds"
+}
 pauses() {
     local i end=$(($(date +%s) + seconds / 4))
     while [ "$(date +%s)" -lt "$end" ]; do

@@ -4,7 +4,7 @@
 # with its LAN profile, where it is installed.
 # kills.sh [NODES [VICTIMS OF EACH KIND]], by default 32 and 30.
 # SIGNALS=KILL: only that one. QUARTER=yes: so many times a quarter of all agents is killed at once.
-# LOSS=10: so many percent of all packets are lost, TCP and ICMP included. PRESET=fast: with that preset. SERF=no: without
+# LOSS=10: so many percent of all packets are lost, TCP and ICMP included. DOWN_AFTER=1s: with that setting. SERF=no: without
 # serf, which takes most of the time.
 # In a network namespace of its own (root, ip and nft).
 . "$(dirname "$0")/lib.sh"
@@ -16,7 +16,7 @@ nft add rule inet chisme in udp dport 4746 drop
 
 n=${1:-32} kills=${2:-30}
 signals=${SIGNALS:-KILL STOP}
-[ -z "${PRESET:-}" ] || export CHISME_PRESET=$PRESET
+[ -z "${DOWN_AFTER:-}" ] || export CHISME_DOWN_AFTER=$DOWN_AFTER
 
 # complete COUNT SINCE: until all see all; or, of serf's, until each has seen so many come.
 serf_complete() { serf_joins "1-$n" "$1" "$2" 240 >/dev/null; }
@@ -117,7 +117,7 @@ for signal in $signals; do
     figure "${signal,,} $n p50" "$(quantile "$work/chisme.$signal" 2 50)" s
     figure "${signal,,} $n p99" "$(quantile "$work/chisme.$signal" 2 99)" s
 done
-if [ -z "${PRESET:-}" ]; then
+if [ -z "${DOWN_AFTER:-}" ]; then
     echo "targets for all, p50 and p99: SIGKILL 0.02 and 0.10 s of 32 agents, 0.05 and 0.25 s of 128, 0.05 and 0.50 s at"
     echo "10 % loss; SIGSTOP 5.0 and 8.5 s"
 fi

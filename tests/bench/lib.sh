@@ -94,5 +94,5 @@ report() { printf '%-46s %12s %-6s target %-12s %s\n' "$1" "$2" "$3" "$4" "${5:+
 
 # figure NAME VALUE [UNIT]: appends a figure to the file $FIGURES, if that is set, for `chisme-figures record`.
 figure() { [ -z "${FIGURES:-}" ] || echo "$1 = $2${3:+ $3}" >>"$FIGURES"; }
-# seconds NANOSECONDS: with two significant digits, because the times of real processes vary more than that.
-seconds() { awk -v ns="$1" 'BEGIN { printf "%g", sprintf("%.2g", ns / 1e9) }'; }
+# seconds NANOSECONDS: with three significant digits.
+seconds() { awk -v ns="$1" 'BEGIN { printf "%g", sprintf("%.3g", ns / 1e9) }'; }

@@ -3,7 +3,6 @@
 
     simulated.py scenarios JOB NAME...  each scenario with its own seeds; fails on a miss that is not a known miss
     simulated.py baseline               chisme and foca alone under the same faults, for benchmarks.md
-    simulated.py presets                the cost and detection time of each preset, for benchmarks.md
     simulated.py capacity MEMBERS...    what a member costs in clusters of these sizes, for benchmarks.md
 
 From 1,000 members on, `capacity` also runs crowd.sh, which needs root. 5,000 and 10,000 take 1.5 hours and 15 GB.
@@ -173,36 +172,49 @@ def no_longer_missed(name, result):
     return met
 
 
-def pause_ladder(result):
-    """Returns for each preset the shortest freeze that causes a Down, and the step before it."""
+def detection_times(result):
     figures = {}
     for point in result["points"]:
-        preset = f"pause-ladder {point['point']['config.preset']}"
-        if f"{preset} down" in figures:
-            continue
+        setting = point["point"]["config.down_after"]
+        for quantile in ["p50", "p99"]:
+            figures[f"{setting} host_crash.{quantile}"] = show(point["chisme"]["last_detection"][quantile], 2, "s")
+    return figures
+
+
+def tolerated_pauses(result):
+    """Returns for each setting the longest tested pause that causes no Down."""
+    figures = {}
+    for point in result["points"]:
         number, unit = re.fullmatch(r"(\d+)(ms|s)", point["point"]["fault.0.for"]).groups()
         seconds = int(number) / 1000 if unit == "ms" else int(number)
-        outcome = "down" if point["chisme"]["downs"] > 0 else "tolerated"
-        figures[f"{preset} {outcome}"] = f"{seconds:g} s"
+        if point["chisme"]["downs"] == 0:
+            figures[f"{point['point']['config.down_after']} tolerated_pause"] = f"{seconds:g} s"
     return figures
 
 
-def parameter_sweep(result):
+def idle_traffic(result):
     figures = {}
     for point in result["points"]:
-        config, summary = point["point"]["config"], point["chisme"]
-        timing = " ".join(config[key] for key in ["probe_period", "suspicion_timeout", "ask_period"])
-        row = f"parameter-sweep {timing} loss={point['point']['network.loss']}"
-        # In each run, 127 members rightly report the crashed host.
-        frozen_downs = summary["downs"] - 127 * summary["runs"]
-        figures[f"{row} known_to_all.p50"] = show(summary["last_detection"]["p50"], 1, "s")
-        figures[f"{row} frozen_downs"] = show(frozen_downs, 0)
-        figures[f"{row} datagrams_in_faults"] = show(summary["datagrams_in_faults"], 1)
+        figures[f"{point['point']['config.down_after']} sent_at_rest"] = show(point["chisme"]["bytes_at_rest"], 0, "B/s")
     return figures
 
 
-# The scenarios that have a table of their own in benchmarks.md.
-TABLES = {"pause-ladder": pause_ladder, "parameter-sweep": parameter_sweep}
+def freezes_with_downs(result):
+    figures = {}
+    for point in result["points"]:
+        runs = [run for run in result["runs"] if run["point"] == point["point"]]
+        count = sum(run["downs"] > 0 for run in runs)
+        figures[f"down-after-freeze {show_point(point['point'])} runs_with_downs"] = f"{count} of {len(runs)}"
+    return figures
+
+
+# The scenarios that record figures for each point of their grid.
+TABLES = {
+    "down-after": detection_times,
+    "down-after-freeze": freezes_with_downs,
+    "down-after-loss": idle_traffic,
+    "down-after-pause": tolerated_pauses,
+}
 
 
 def baseline(simulator):
@@ -271,17 +283,9 @@ def beliefs(states, *groups):
     return ", ".join(parts) or "up"
 
 
-def presets(simulator):
-    figures = {}
-    for preset in ["lan", "fast", "wan", "local"]:
-        for what, value in crash_figures(host_crash(simulator, 128, preset)).items():
-            figures[f"{preset} {what}"] = value
-    record("presets", "tests/bench/simulated.py presets", figures)
-
-
-def host_crash(simulator, nodes, preset):
-    changes = settings(f"nodes.count={nodes}", "nodes.acquainted=true", f'config.preset="{preset}"')
-    return simulator.run(f"crash-{nodes}-{preset}", "crash-one", "--seeds", "1..5" if nodes < LARGE else "1", *changes)
+def host_crash(simulator, nodes):
+    changes = settings(f"nodes.count={nodes}", "nodes.acquainted=true")
+    return simulator.run(f"crash-{nodes}", "crash-one", "--seeds", "1..5" if nodes < LARGE else "1", *changes)
 
 
 def crash_figures(result):
@@ -309,7 +313,7 @@ def capacity(simulator, *sizes):
             "expect={ false_downs = 0 }",
         )
         results = {
-            "crash": host_crash(simulator, nodes, "lan"),
+            "crash": host_crash(simulator, nodes),
             "known": simulator.run(f"known-{nodes}", "known-to-all", "--seeds", "1", *settings(count)),
             "start": simulator.run(f"start-{nodes}", "bootstrap", *start),
             "restart": simulator.run(f"restart-{nodes}", "rolling-restart", "--seeds", "1", *restart),
@@ -342,7 +346,7 @@ def crowd(folder, nodes):
 
 
 def main():
-    commands = {command.__name__: command for command in [scenarios, baseline, presets, capacity]}
+    commands = {command.__name__: command for command in [scenarios, baseline, capacity]}
     if len(sys.argv) < 2 or sys.argv[1] not in commands:
         sys.exit(__doc__)
     os.chdir(ROOT)

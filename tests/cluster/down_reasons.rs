@@ -68,7 +68,7 @@ fn agent_names_the_member_that_detected_the_failure() {
     let loopback = Loopback::new();
     let [detector, mut victim] = agents(&loopback);
     let spec = Spec::named("n3").bind(&loopback.at(3)).seeds(&[&loopback.at(1)]);
-    let bystander = spec.args(&["--lifelines", "false", "--preset", "wan"]).start_ready();
+    let bystander = spec.args(&["--lifelines", "false", "--down-after", "5s"]).start_ready();
     bystander.expect_view(&[&detector.name, &victim.name]);
     detector.expect_view(&[&victim.name, &bystander.name]);
 

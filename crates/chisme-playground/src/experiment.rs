@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use chisme_sim::Point;
-use chisme_sim::scenario::ScenarioError;
+use chisme_sim::scenario::{Scenario, ScenarioError};
+use chisme_sim::{Point, millis, secs};
 use serde::{Deserialize, Serialize};
 use toml::Table;
 
@@ -19,11 +19,34 @@ pub(crate) const COUNTER_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct Detector {
     pub(crate) name: &'static str,
     pub(crate) title: &'static str,
-    /// The settings that this detector adds to a scenario: the path of each key, and its value.
-    pub(crate) settings: &'static [(&'static str, &'static str)],
+    difference: Difference,
+}
+
+/// How a detector differs from the scenario's detector.
+enum Difference {
+    None,
+    DownAfter(Duration),
+    Baseline,
 }
 
 impl Detector {
+    /// Returns the settings that this detector changes in a scenario.
+    pub(crate) fn settings(&self, scenario: &Scenario) -> Point {
+        match self.difference {
+            Difference::None => Point::new(),
+            Difference::Baseline => Point::from([("detector".to_owned(), "baseline".into())]),
+            Difference::DownAfter(time) => {
+                let value = toml::Value::from(format!("{}ms", time.as_millis()));
+                let mut settings = Point::from([("config.down_after".to_owned(), value.clone())]);
+                // A `max_freeze` below `down_after` is invalid.
+                if scenario.config.max_freeze.is_some_and(|max_freeze| max_freeze < time) {
+                    settings.insert("config.max_freeze".to_owned(), value);
+                }
+                settings
+            }
+        }
+    }
+
     pub(crate) fn find(name: &str) -> Result<&'static Self, RequestError> {
         let found = DETECTORS.iter().find(|one| one.name == name);
         found.ok_or_else(|| RequestError::UnknownDetector(name.to_owned()))
@@ -32,11 +55,23 @@ impl Detector {
 
 /// All detectors. An experiment always has the first one.
 pub(crate) static DETECTORS: [Detector; 5] = [
-    Detector { name: "chisme", title: "chisme", settings: &[] },
-    Detector { name: "fast", title: "preset fast", settings: &[("config.preset", "fast")] },
-    Detector { name: "local", title: "preset local", settings: &[("config.preset", "local")] },
-    Detector { name: "wan", title: "preset wan", settings: &[("config.preset", "wan")] },
-    Detector { name: "foca", title: "foca alone", settings: &[("detector", "baseline")] },
+    Detector { name: "chisme", title: "chisme", difference: Difference::None },
+    Detector {
+        name: "down-500ms",
+        title: "down after 500 ms",
+        difference: Difference::DownAfter(millis(500)),
+    },
+    Detector {
+        name: "down-1s",
+        title: "down after 1 s",
+        difference: Difference::DownAfter(secs(1)),
+    },
+    Detector {
+        name: "down-30s",
+        title: "down after 30 s",
+        difference: Difference::DownAfter(secs(30)),
+    },
+    Detector { name: "foca", title: "foca alone", difference: Difference::Baseline },
 ];
 
 /// A cluster, and what happens to it.

@@ -18,6 +18,7 @@ const MAX_FLIGHTS: usize = 100_000;
 #[derive(Debug, Serialize)]
 pub(crate) struct History {
     pub(crate) network: Network,
+    pub(crate) settings: Settings,
     pub(crate) faults: Vec<Fault>,
     pub(crate) runs: Vec<Part>,
 }
@@ -30,6 +31,13 @@ pub(crate) struct Network {
     pub(crate) latency: String,
 }
 
+/// The failure detection settings of a scenario. None stands for the default.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub(crate) struct Settings {
+    down_after: Option<i64>,
+    max_freeze: Option<i64>,
+}
+
 /// A fault, with the nodes that it affects.
 #[derive(Debug, Serialize)]
 pub(crate) struct Fault {
@@ -39,6 +47,8 @@ pub(crate) struct Fault {
     kind: &'static str,
     label: String,
     nodes: Vec<usize>,
+    /// The sender and the receiver of each link that the fault blocks.
+    blocked: Vec<(usize, usize)>,
 }
 
 /// A part of the history of one detector.
@@ -97,10 +107,19 @@ impl Network {
     }
 }
 
+impl Settings {
+    pub(crate) fn of(scenario: &Scenario) -> Self {
+        Self {
+            down_after: scenario.config.down_after.map(micros),
+            max_freeze: scenario.config.max_freeze.map(micros),
+        }
+    }
+}
+
 /// Returns the faults of a run, as far as they are known.
 pub(crate) fn faults_of(run: &Live, shown: &ShownNodes) -> Vec<Fault> {
     let mut faults = Vec::new();
-    for span in run.faults() {
+    for (number, span) in run.faults().into_iter().enumerate() {
         let mut nodes = Vec::new();
         for node in span.nodes {
             if let Ok(place) = shown.0.binary_search(node) {
@@ -113,6 +132,7 @@ pub(crate) fn faults_of(run: &Live, shown: &ShownNodes) -> Vec<Fault> {
             kind: span.fault.key(),
             label: in_words(&span.fault.to_string()),
             nodes,
+            blocked: run.blocked_links(number, &shown.0),
         });
     }
     faults

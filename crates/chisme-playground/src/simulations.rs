@@ -13,7 +13,7 @@ use toml::{Table, Value};
 use crate::experiment::{
     COUNTER_INTERVAL, DETECTORS, Detector, Experiment, MAX_FAULTS, RequestError,
 };
-use crate::history::{History, MAX_NODES, Network, Part, ShownNodes, faults_of, micros};
+use crate::history::{History, MAX_NODES, Network, Part, Settings, ShownNodes, faults_of, micros};
 use crate::page;
 
 /// The maximum virtual duration.
@@ -44,6 +44,7 @@ pub(crate) struct Simulations {
 struct Simulation {
     experiment: Experiment,
     network: Network,
+    settings: Settings,
     at: i64,
     runs: Vec<Live>,
 }
@@ -89,15 +90,15 @@ impl Simulations {
 
     /// Starts an experiment, and simulates what the page knows already: nothing if `from` is negative.
     fn start(&self, experiment: Experiment, from: i64) -> Result<Simulation, RequestError> {
-        let mut network = None;
+        let mut first = None;
         let mut runs = Vec::new();
         for detector in &experiment.detectors {
             let scenario = self.scenario(&experiment, detector)?;
-            network.get_or_insert(Network::of(&scenario));
+            first.get_or_insert((Network::of(&scenario), Settings::of(&scenario)));
             runs.push(Live::new(&scenario, experiment.seed)?);
         }
-        let network = network.ok_or(RequestError::NoDetector)?;
-        let mut simulation = Simulation { experiment, network, at: -1, runs };
+        let (network, settings) = first.ok_or(RequestError::NoDetector)?;
+        let mut simulation = Simulation { experiment, network, settings, at: -1, runs };
         if let Ok(from) = u64::try_from(from) {
             simulation.advance_to(Duration::from_micros(from));
         }
@@ -133,9 +134,7 @@ impl Simulations {
             ("target".to_owned(), Value::Array(Vec::new())),
             ("known_misses".to_owned(), Value::Array(Vec::new())),
         ]);
-        for (key, value) in Detector::find(detector)?.settings {
-            point.insert((*key).to_owned(), (*value).into());
-        }
+        point.extend(Detector::find(detector)?.settings(&base));
         Ok(base.with(&point)?)
     }
 
@@ -155,8 +154,8 @@ impl Simulations {
         for other in experiment.detectors.iter().skip(1) {
             let other = Detector::find(other)?;
             again += &format!("# {}: chisme-sim run playground.toml", other.title);
-            for (key, value) in other.settings {
-                again += &format!(" --set '{key}=\"{value}\"'");
+            for (key, value) in other.settings(&scenario) {
+                again += &format!(" --set '{key}={value}'");
             }
             again += "\n";
         }
@@ -204,7 +203,7 @@ impl Simulation {
         }
         let parts = run_all(jobs);
         let faults = faults_of(&self.runs[0], shown);
-        History { network: self.network.clone(), faults, runs: parts }
+        History { network: self.network.clone(), settings: self.settings, faults, runs: parts }
     }
 }
 

@@ -3,7 +3,7 @@
 use std::sync::mpsc;
 use std::time::Duration;
 
-use chisme::{Cluster, Cookie, Detector, Registration, Service, ServiceStatus};
+use chisme::{Cluster, Cookie, Registration, Service, ServiceStatus};
 use chisme_tonic::{Route, ServiceChannel};
 use tokio::net::TcpListener;
 use tokio::sync::{oneshot, watch};
@@ -19,10 +19,9 @@ const SOON: Duration = Duration::from_secs(120);
 
 async fn node(name: &str, cookie: &Cookie) -> Cluster {
     let addr = "127.0.0.1:0".parse().expect("an address");
-    let mut detector = Detector::default();
     // The kernel of this host would answer for a frozen server for 10 s.
-    detector.busy_timeout = Duration::ZERO;
-    let builder = Cluster::builder(name).cookie(cookie.clone()).bind(addr).detector(detector);
+    let max_freeze = Duration::from_secs(4);
+    let builder = Cluster::builder(name).cookie(cookie.clone()).bind(addr).max_freeze(max_freeze);
     builder.start().await.expect("it starts")
 }
 

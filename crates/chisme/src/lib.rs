@@ -74,11 +74,11 @@ pub mod keys;
 pub mod status;
 
 pub use chisme_proto::{
-    CandidacyError, Change, Cookie, CookieError, DEFAULT_PORT, Detector, DownCause, DownReason,
-    Encryption, Endpoints, IpNet, MAX_CANDIDACIES, MAX_PARTICIPANTS, MAX_RECORD_BYTES, MemberState,
-    Message, NameError, NameKind, NodeName, NodeState, NotReady, Preset, PublishError,
-    QuorumConflict, Reachability, Received, Record, RecordError, Service, ServiceStatus, Services,
-    Session, StopReason, Subject, Tags, TagsIter, Term, UnknownName,
+    CandidacyError, Change, Cookie, CookieError, DEFAULT_PORT, DownCause, DownReason, Encryption,
+    Endpoints, IpNet, MAX_CANDIDACIES, MAX_PARTICIPANTS, MAX_RECORD_BYTES, MemberState, Message,
+    NameError, NameKind, NodeName, NodeState, NotReady, PublishError, QuorumConflict, Reachability,
+    Received, Record, RecordError, Service, ServiceStatus, Services, Session, StopReason, Subject,
+    Tags, TagsIter, Term, UnknownName,
 };
 pub use cluster::builder::{Builder, StartError};
 pub use cluster::event_stream::Events;

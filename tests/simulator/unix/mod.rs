@@ -1,4 +1,5 @@
 //! Tests that need Unix: the harness starts the browser through a shell.
 
+mod detection;
 pub(crate) mod page;
 mod playground;

@@ -21,7 +21,7 @@ fn buttons_of_the_playground_cause_faults() {
     all.page.expect("All others know that n3 is down");
     // The counters say the same as the story.
     let counted = "(() => { const took = /down, ([0-9.]+ s) after/.exec(document.getElementById('story').innerText)[1]; \
-         const [detection, downs, suspicions, sent] = [...document.querySelectorAll('#runs dd')].map(one => one.innerText); \
+         const [detection, , downs, suspicions, sent] = [...document.querySelectorAll('#runs dd')].map(one => one.innerText); \
          return detection === took && downs === '0' && suspicions === '0' && parseInt(sent) > 0; })()";
     until("the counters have changed", || all.is(counted));
     all.press("Restart");
@@ -52,7 +52,10 @@ fn buttons_of_the_playground_cause_faults() {
     all.page.expect("All others know that n5 has left.");
     // It has no process any more.
     let disabled = "[...document.querySelectorAll('[data-act]:disabled')].map(b => b.innerText)";
-    assert_eq!(all.page.ask(disabled), json!(["Kill", "Freeze", "Leave", "Send message"]));
+    assert_eq!(
+        all.page.ask(disabled),
+        json!(["Kill", "Freeze", "Pause host", "Leave", "Send message"])
+    );
     all.finish();
 }
 
@@ -103,6 +106,7 @@ fn playground_works_by_keyboard() {
         ("k", "n2 killed"),
         ("r", "n2 restarted"),
         ("f", "n2 frozen"),
+        ("p", "n2 paused"),
         ("s", "n2 slow"),
         ("c", "n2 cut off"),
         ("i", "n2 cut inbound"),
@@ -263,11 +267,12 @@ fn playground_compares_detectors_and_saves_what_happened() {
     let files = TempDir::new().expect("made");
     all.page.save_files_in(files.path());
     all.set("seed", "7");
-    for detector in ["fast", "local", "wan", "foca"] {
+    for detector in ["down-500ms", "down-1s", "down-30s", "foca"] {
         all.page.ask(&format!("document.querySelector('#detectors [value={detector}]').click()"));
     }
     let titles = "[...document.querySelectorAll('#runs h2')].map(title => title.innerText)";
-    let expected = ["chisme", "preset fast", "preset local", "preset wan", "foca alone"];
+    let expected =
+        ["chisme", "down after 500 ms", "down after 1 s", "down after 30 s", "foca alone"];
     until("each detector has a card", || all.page.ask(titles) == json!(expected));
     all.press("Pause");
     all.press("n3");
@@ -323,6 +328,8 @@ fn report_shows_the_history_of_a_run() {
          scrub.dispatchEvent(new Event('input', { bubbles: true })); }",
     );
     page.expect("(cut off)");
+    page.expect("All views are correct");
+    page.expect("All nodes have detected the partition");
     page.press_key(" ");
     page.expect("Pause");
     page.become_phone();
@@ -357,7 +364,7 @@ fn playground_adds_faults_to_those_of_a_scenario() {
     assert_eq!(all.page.ask(added), 0.285_714);
     // The network acts on all clusters, so some nodes are suspected although they run.
     all.set("loss", "50");
-    let suspicions = "[...document.querySelectorAll('#runs dd')][2].innerText !== '0'";
+    let suspicions = "[...document.querySelectorAll('#runs dd')][3].innerText !== '0'";
     until("some nodes are suspected", || all.is(suspicions));
     all.finish();
 }

@@ -191,6 +191,13 @@ pub(crate) fn describe(event: &Event) -> Option<NoticeText> {
                 "no member reaches this node at {advertised}, so clients cannot use its services: set --advertise to a reachable address of this host"
             ),
         ),
+        Event::HighLatency { peer, round_trip, suggested } => (
+            EventKind::HighLatency,
+            format!(
+                "{peer} takes {} ms to answer, so running members may be reported down, and stay down: set --down-after {suggested:?} on all nodes",
+                round_trip.as_millis()
+            ),
+        ),
         Event::Rejected { from, reason, count: rejected } => {
             count = *rejected;
             let is_wrong_key = matches!(reason, Rejection::UnknownKey | Rejection::BadTag);

@@ -16,7 +16,7 @@ pub(crate) struct EventLine {
     /// The name of the agent's node.
     pub(crate) node: String,
     /// `snapshot`, `ready`, `up`, `suspect`, `busy`, `recovered`, `down`, `left`, `updated`, `unreachable`, `reachable`,
-    /// `cut_off`, `reconnected`, `name_conflict`, `refused`, `unreached`, `rejected`, `lagged` or `stopped`. Later versions may add others.
+    /// `cut_off`, `reconnected`, `name_conflict`, `refused`, `unreached`, `high_latency`, `rejected`, `lagged` or `stopped`. Later versions may add others.
     #[cfg_attr(test, schema(value_type = String))]
     pub(crate) event: EventKind,
     /// The member that the event concerns, if any.
@@ -103,6 +103,7 @@ pub(crate) enum EventKind {
     NameConflict,
     Refused,
     Unreached,
+    HighLatency,
     Rejected,
     /// Events were lost, because the agent was too slow.
     Lagged,

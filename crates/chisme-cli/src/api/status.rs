@@ -132,7 +132,7 @@ pub(crate) struct Notice {
     /// When the event last occurred: RFC 3339, UTC.
     #[cfg_attr(test, schema(format = DateTime))]
     pub(crate) at: String,
-    /// The event kind: `refused`, `name_conflict`, `unreached`, `rejected`, `cut_off`,
+    /// The event kind: `refused`, `name_conflict`, `unreached`, `high_latency`, `rejected`, `cut_off`,
     /// `reconnected`, `not_restored`, `request_refused` or `token_ignored`.
     #[cfg_attr(test, schema(value_type = String))]
     pub(crate) kind: EventKind,

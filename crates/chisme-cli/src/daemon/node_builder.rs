@@ -70,12 +70,15 @@ pub(super) fn builder(settings: &Settings, record: &Record, cookies: &Cookies) -
         .cookie(cookies.primary.cookie.clone())
         .cluster_name(args.cluster.as_str())
         .resolver(resolver_settings(settings))
-        .detector(args.preset.detector())
+        .down_after(args.down_after)
         .require_seeds(args.require_seeds)
         .prefer(&args.prefer)
         .lifelines(args.lifelines)
         .record_retention(args.down_retention.max(args.stale_timeout))
         .encryption(args.encrypt);
+    if let Some(time) = args.max_freeze {
+        builder = builder.max_freeze(time);
+    }
     if let Some(members) = args.max_members {
         builder = builder.max_members(members);
     }

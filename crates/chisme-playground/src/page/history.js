@@ -13,6 +13,8 @@ const EXCUSES = {
 };
 /** A fault explains what happens until so long after its end. The counters of the simulator have the same rule. */
 const GRACE = 20 * SECOND;
+/** The current traffic is the average over this time. */
+const TRAFFIC_WINDOW = 5 * SECOND;
 
 /** The states of a member in a view. Their places are the codes of the server. */
 export const STATES = ["unknown", "alive", "suspect", "down", "left"];
@@ -40,12 +42,27 @@ function countUntil(list, time, timeOf) {
   return low;
 }
 
+/** Returns an event for each change of the blocked links or paused hosts in `(since, until]`. */
+function networkEvents(faults, since, until) {
+  const relevant = faults.filter(({ kind, blocked }) => kind === "pause" || blocked.length);
+  const times = new Set(relevant.flatMap(({ from, to }) => [from, to ?? Infinity]));
+  return [...times].filter((at) => since < at && at <= until).map((at) => {
+    const active = relevant.filter(({ from, to }) => from <= at && at < (to ?? Infinity));
+    const paused = new Set(active.flatMap(({ kind, nodes }) => kind === "pause" ? nodes : []));
+    return { at, paused, blocked: active.flatMap(({ blocked }) => blocked) };
+  });
+}
+
 /** What all nodes believe at one moment, and what is true. */
 class Views {
   constructor(count) {
     this.count = count;
     this.seen = new Uint8Array(count * count);
     this.process = new Uint8Array(count);
+    this.blocked = [];
+    this.paused = new Set();
+    /** For each sender and receiver, whether a path exists, directly or through relays. */
+    this.paths = new Uint8Array(count * count).fill(1);
     this.wrong = 0;
   }
 
@@ -62,25 +79,59 @@ class Views {
     return this.process.reduce((sum, process, node) => sum + (exists(process) && node !== except), 0);
   }
 
-  isWrong(observer, subject) {
-    return observer !== subject && this.exists(observer) && isUp(this.state(observer, subject)) !== this.exists(subject);
+  /** Returns whether a node has a process, on a host that is not paused. */
+  isOnline(node) {
+    return this.exists(node) && !this.paused.has(node);
   }
 
-  wrongAbout(node) {
-    let wrong = 0;
-    for (let other = 0; other < this.count; other++) wrong += this.isWrong(node, other) + this.isWrong(other, node);
-    return wrong;
+  /** A probe needs an answer, so a missing path in one direction separates both nodes. */
+  areSeparated(one, other) {
+    return !this.paths[one * this.count + other] || !this.paths[other * this.count + one];
+  }
+
+  /** A view is correct if exactly the reachable members are up. A paused host has no view. */
+  isWrong(observer, subject) {
+    if (observer === subject || !this.isOnline(observer)) return false;
+    const isReachable = this.isOnline(subject) && !this.areSeparated(observer, subject);
+    return isUp(this.state(observer, subject)) !== isReachable;
+  }
+
+  /** Returns the indices in `seen` of the pairs of observer and subject that pass a test. */
+  pairs(test) {
+    const pairs = [];
+    for (let pair = 0; pair < this.seen.length; pair++) {
+      if (test(Math.floor(pair / this.count), pair % this.count)) pairs.push(pair);
+    }
+    return pairs;
+  }
+
+  /** Finds all paths with Warshall's algorithm, and counts the wrong views again. */
+  reassess() {
+    const { count, paths, blocked } = this;
+    paths.fill(1);
+    for (const [from, to] of blocked) paths[from * count + to] = 0;
+    for (let relay = 0; blocked.length && relay < count; relay++) {
+      if (this.process[relay] !== RUNNING) continue;
+      for (let from = 0; from < count; from++) {
+        if (!paths[from * count + relay]) continue;
+        for (let to = 0; to < count; to++) paths[from * count + to] |= paths[relay * count + to];
+      }
+    }
+    this.wrong = this.pairs((observer, subject) => this.isWrong(observer, subject)).length;
   }
 
   apply(event) {
     if (event.from !== undefined) return; // A message changes no view.
-    if (event.node !== undefined) {
+    if (event.blocked) {
+      this.blocked = event.blocked;
+      this.paused = event.paused;
+      this.reassess();
+    } else if (event.node !== undefined) {
       const { node, to } = event;
-      this.wrong -= this.wrongAbout(node);
       // A new process knows nobody.
       if (exists(to) && !this.exists(node)) this.seen.fill(0, node * this.count, (node + 1) * this.count);
       this.process[node] = to;
-      this.wrong += this.wrongAbout(node);
+      this.reassess();
     } else {
       const { observer, subject, to } = event;
       this.wrong -= this.isWrong(observer, subject);
@@ -120,15 +171,19 @@ export class History {
     this.died = [];
     /** Each message, with the times at which nodes received it. */
     this.messages = [];
-    /** Times at which the last node knew of a crash, with the time that it took. */
-    this.detections = [];
+    /** Each failure, with the pairs that have to detect it, and the time at which all had. */
+    this.failures = [];
+    this.undetected = [];
+    /** The pairs that a partition separates. */
+    this.separated = new Set();
     for (const event of this.events) this.follow(event);
   }
 
-  /** Adds what has happened, and replaces the faults that have caused it. */
-  add(part, faults) {
+  /** Adds what has happened in `(since, until]`, and replaces the faults that have caused it. */
+  add(part, faults, since, until) {
     this.faults = faults;
-    const events = part.processes.map(([at, node, to]) => ({ at, node, to }))
+    const events = networkEvents(faults, since, until)
+      .concat(part.processes.map(([at, node, to]) => ({ at, node, to })))
       .concat(part.changes.map(([at, observer, subject, to, cause]) => ({ at, observer, subject, to, cause })))
       .concat(part.receipts.map(([at, receiver, from, number]) => ({ at, receiver, from, number })))
       .sort((one, other) => one.at - other.at);
@@ -159,10 +214,12 @@ export class History {
     const views = this.latest;
     const before = event.node === undefined ? views.state(event.observer, event.subject) : views.process[event.node];
     views.apply(event);
-    if (event.at > 0) {
+    if (event.at > 0 && !event.blocked) {
       if (event.node === undefined) this.tellChange(event, before);
       else this.tellProcess(event, before);
     }
+    if (event.at >= 0 && event.observer === undefined) this.noteFailures(event);
+    this.undetected = this.undetected.filter((failure) => !this.settle(failure, event.at));
     const last = this.wrong.at(-1);
     if (last[0] === Math.max(event.at, 0)) last[1] = views.wrong;
     else if (last[1] !== views.wrong) this.wrong.push([event.at, views.wrong]);
@@ -170,10 +227,57 @@ export class History {
     if (event.at > 0) this.mostWrong = Math.max(this.mostWrong, views.wrong);
   }
 
+  /** Notes the failures that begin with a change of a process or of the network. */
+  noteFailures({ at, node, to }) {
+    const views = this.latest;
+    if (to === CRASHED || to === FROZEN) {
+      const what = to === CRASHED ? "Crash" : views.paused.has(node) ? "Host pause" : "Freeze";
+      this.addFailure(at, what, views.pairs((_, subject) => subject === node));
+    }
+    const separated = views.pairs((one, other) => views.areSeparated(one, other));
+    const added = separated.filter((pair) => !this.separated.has(pair));
+    if (added.length) this.addFailure(at, "Partition", added);
+    this.separated = new Set(separated);
+  }
+
+  /** Simultaneous failures of one kind count as one. Members that are down need no detection. */
+  addFailure(at, what, affected) {
+    const pairs = affected.filter((pair) => isUp(this.latest.seen[pair]));
+    const same = this.undetected.find((failure) => failure.at === at && failure.what === what);
+    if (same) {
+      same.pairs.push(...pairs);
+    } else if (pairs.length) {
+      const failure = { at, what, pairs, detected: Infinity };
+      this.failures.push(failure);
+      this.undetected.push(failure);
+    }
+  }
+
+  /** Returns whether a failure has ended or all running nodes have detected it, and notes when. */
+  settle(failure, at) {
+    const { process, seen, count } = this.latest;
+    const isPartition = failure.what === "Partition";
+    let lasts = false;
+    for (const pair of failure.pairs) {
+      if (process[Math.floor(pair / count)] !== RUNNING) continue;
+      if (isPartition ? !this.separated.has(pair) : process[pair % count] === RUNNING) continue;
+      if (isUp(seen[pair])) return false;
+      lasts = true;
+    }
+    if (!lasts) return true;
+    failure.detected = at;
+    if (isPartition) {
+      const text = `All nodes have detected the partition, after ${inSeconds(at - failure.at)}.`;
+      this.lines.push({ at, isBad: false, texts: [[at, text]] });
+    }
+    return true;
+  }
+
   tellProcess({ at, node, to }, before) {
     this.died[node] = exists(to) ? undefined : at;
+    const suspended = this.latest.paused.has(node) ? "is paused with its host" : "is frozen";
     const text = {
-      [RUNNING]: before === FROZEN ? "resumes" : "starts", [FROZEN]: "is frozen", [CRASHED]: "is killed", [GONE]: "has left",
+      [RUNNING]: before === FROZEN ? "resumes" : "starts", [FROZEN]: suspended, [CRASHED]: "is killed", [GONE]: "has left",
     }[to];
     this.lines.push({ at, isBad: !exists(to), texts: [[at, `${name(node)} ${text}.`]] });
   }
@@ -234,9 +338,6 @@ export class History {
     const views = this.latest;
     const isThere = views.exists(subject);
     const died = isThere ? undefined : this.died[subject];
-    if (to === DOWN && died !== undefined && views.beliefs(subject).every((count, state) => !isUp(state) || !count)) {
-      this.detections.push([at, at - died]);
-    }
     const kind = to === ALIVE && before === SUSPECT ? "trusted" : to === DOWN && isThere ? "wrong" : STATES[to];
     const [ofWho, ofWhom] = kind === "wrong" ? this.excuse({ at, observer, subject }) : ["", ""];
     const keys = [`about ${subject}`, `by ${observer}`].map((key) => [kind, ofWho, ofWhom, key].join());
@@ -296,11 +397,28 @@ export class History {
     return this.shown;
   }
 
-  /** Returns the counters of the server at this moment, and how long the last crash took to be known to all. */
+  /** Returns the counters of the server at this moment. */
   countsAt(time) {
-    const counts = this.counts[countUntil(this.counts, time, ([at]) => at) - 1]?.[1];
-    const detection = this.detections[countUntil(this.detections, time, ([at]) => at) - 1]?.[1];
-    return { ...counts, detection };
+    return this.counts[countUntil(this.counts, time, ([at]) => at) - 1]?.[1] ?? {};
+  }
+
+  /** Returns the kind of the latest failure, and its detection time if all have detected it. */
+  detectionAt(time) {
+    const failure = this.failures[countUntil(this.failures, time, ({ at }) => at) - 1];
+    if (!failure) return { what: "Failure" };
+    const { what, at, detected } = failure;
+    return { what, took: detected <= time ? detected - at : undefined };
+  }
+
+  /** Returns the bytes that a node sends per second at this moment, if the counters show it yet. */
+  trafficAt(time) {
+    const known = countUntil(this.counts, time, ([at]) => at);
+    if (!known) return undefined;
+    const [until, { bytes, processes }] = this.counts[known - 1];
+    const older = countUntil(this.counts, until - TRAFFIC_WINDOW, ([at]) => at);
+    const [since, before] = this.counts[Math.max(older - 1, 0)];
+    if (until - since < SECOND || !processes) return undefined;
+    return Math.round((bytes - before.bytes) * SECOND / (until - since) / processes);
   }
 
   /** Returns how many of the datagrams had been sent at this moment. */

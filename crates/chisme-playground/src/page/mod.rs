@@ -12,7 +12,7 @@ use chisme_sim::scenario::{DetectorMode, Scenario, ScenarioError};
 use serde_json::{Value, json};
 
 use crate::experiment::{COUNTER_INTERVAL, DETECTORS, Experiment};
-use crate::history::{History, MAX_NODES, Network, Part, ShownNodes, faults_of};
+use crate::history::{History, MAX_NODES, Network, Part, Settings, ShownNodes, faults_of};
 
 pub(crate) const PAGE: &str = include_str!("page.html");
 pub(crate) const STYLE: &str = include_str!("play.css");
@@ -77,7 +77,8 @@ pub fn report(text: &str, scenario: &Scenario, run: &Outcome) -> Result<String, 
         text += &format!("Datagrams are shown until {:.1} s.\n", end.as_secs_f64());
     }
     let faults = faults_of(&live, &shown);
-    let history = History { network: Network::of(&scenario), faults, runs: vec![part] };
+    let settings = Settings::of(&scenario);
+    let history = History { network: Network::of(&scenario), settings, faults, runs: vec![part] };
     let experiment = Experiment {
         scenario: run.scenario.clone(),
         set: Point::new(),

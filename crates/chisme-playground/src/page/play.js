@@ -11,6 +11,10 @@ import { cellAt, describeCell, drawFlights, drawMap, drawNodes, drawTrack, place
 /** The longest part of the history that the page requests at once. */
 const LONGEST_PART = 60 * SECOND;
 const MAX_LINES = 60;
+/** The defaults of `Detector::new`, and the values that the controls offer. */
+const DEFAULT_DOWN_AFTER = 4 * SECOND;
+const DEFAULT_MAX_FREEZE = 10 * SECOND;
+const TIMEOUTS = [0.5, 1, 2, 4, 10, 30, 60, 120, 300].map((seconds) => seconds * SECOND);
 
 /** The faults that the page offers: what they are in a scenario file, and what the list says of their nodes. */
 const FAULTS = {
@@ -19,6 +23,7 @@ const FAULTS = {
   leave: { table: (group) => ({ leave: { nodes: group } }), words: "leaving" },
   message: { table: (group) => ({ message: { nodes: group } }), words: "sending a message" },
   freeze: { lasts: true, table: (group) => ({ freeze: group }), words: "frozen" },
+  pause: { lasts: true, table: (group) => ({ pause: group }), words: "paused" },
   slow: { lasts: true, table: (group) => ({ slow: { nodes: group, per_datagram: "100ms" } }), words: "slow" },
   cut: { lasts: true, table: (group) => ({ cut: { off: group } }), words: "cut off" },
   inbound: { lasts: true, table: (group) => ({ cut: { from: "rest", to: group } }), words: "cut inbound" },
@@ -28,7 +33,9 @@ const FAULTS = {
 /** These need a node that they do not affect. */
 const NOT_FOR_ALL = ["kill", "leave", "cut", "inbound", "outbound"];
 /** These have no effect on a node without a process. */
-const NEED_PROCESS = ["kill", "leave", "freeze", "message"];
+const NEED_PROCESS = ["kill", "leave", "freeze", "pause", "message"];
+/** These suspend a process. */
+const SUSPENDING = ["freeze", "pause"];
 /** The longest time that a node needs to leave. */
 const LEAVE_TIME = 1.5 * SECOND;
 /** The story tells these by their effects. */
@@ -62,6 +69,8 @@ let chosen = 0;
 let cell;
 /** The network of the scenario, without faults. */
 let network = { loss: 0, latency: "" };
+/** The failure detection settings of the first detector. Null stands for the default. */
+let settings = { down_after: null, max_freeze: null };
 /** All faults as the engine reads them, those of the scenario too, with the ends and the nodes that the page shows. */
 let planned = [];
 const selected = new Set();
@@ -106,13 +115,17 @@ async function ask(until) {
     if (turn !== version) return;
     planned = answer.faults.map(asShown);
     if (!histories.length) histories = answer.runs.map((run) => new History(run.detector, experiment.nodes));
-    answer.runs.forEach((run, place) => histories[place].add(run, planned));
+    answer.runs.forEach((run, place) => histories[place].add(run, planned, end, to));
     end = to;
     accepted = structuredClone(experiment);
     if (JSON.stringify(network) !== JSON.stringify(answer.network)) {
       network = answer.network;
       showNetwork();
       listFaults();
+    }
+    if (JSON.stringify(settings) !== JSON.stringify(answer.settings)) {
+      settings = answer.settings;
+      showSettings();
     }
     arrange();
   } catch (error) {
@@ -188,7 +201,7 @@ function endFaults(kind, nodes, later = 0) {
     if (rest.length && rest.length === fault.nodes.length) continue;
     fault.lasts = now - fault.at + later;
     if (!rest.length) continue;
-    if (kind === "freeze") {
+    if (SUSPENDING.includes(kind)) {
       // The others must not wake for a moment, so they get a fault of their own from the start.
       experiment.faults.push({ ...fault, nodes: rest, lasts: undefined });
       fault.nodes = fault.nodes.filter((node) => nodes.includes(node));
@@ -226,7 +239,9 @@ function act(kind) {
     since = endFaults(kind, nodes);
   } else {
     // A new process is not frozen, and a process has to run before it can leave.
-    if (!FAULTS[kind].lasts && kind !== "message") since = endFaults("freeze", nodes, kind === "leave" ? 0 : 1);
+    if (!FAULTS[kind].lasts && kind !== "message") {
+      since = Math.min(...SUSPENDING.map((one) => endFaults(one, nodes, kind === "leave" ? 0 : 1)));
+    }
     experiment.faults.push({ at: now, kind, nodes: nodes.filter((node) => !affected.has(node)) });
   }
   changed(since);
@@ -262,6 +277,39 @@ function showNetwork() {
 function showSliders() {
   byId("loss-is").textContent = `${byId("loss").value} %`;
   byId("latency-is").textContent = byId("latency").value > 0 ? `${byId("latency").value} ms` : network.latency;
+}
+
+/** Replays the same faults with other failure detection settings. */
+function changeSettings(changes) {
+  settings = { ...settings, ...changes };
+  // Without a value of its own, the scenario's grid might exceed `max_freeze`.
+  settings.down_after ??= DEFAULT_DOWN_AFTER;
+  settings.max_freeze &&= Math.max(settings.max_freeze, settings.down_after);
+  for (const [key, time] of Object.entries(settings)) {
+    if (time) experiment.set[`config.${key}`] = time % 1000 ? `${time}us` : `${time / 1000}ms`;
+  }
+  complain("");
+  showSettings();
+  changed(0);
+}
+
+function showSettings() {
+  const downAfter = settings.down_after ?? DEFAULT_DOWN_AFTER;
+  const maxFreeze = settings.max_freeze ?? Math.max(DEFAULT_MAX_FREEZE, downAfter);
+  showTimeouts("down-after", TIMEOUTS, downAfter);
+  showTimeouts("max-freeze", TIMEOUTS.filter((time) => time >= downAfter), maxFreeze);
+}
+
+/** Fills a control. The current value may come from a scenario, and be none of the choices. */
+function showTimeouts(id, choices, current) {
+  const times = [...new Set([...choices, current])].sort((one, other) => one - other);
+  byId(id).replaceChildren(...times.map((value) => element("option", { value }, withUnit(value))));
+  byId(id).value = current;
+}
+
+function withUnit(time) {
+  if (time < SECOND) return `${time / 1000} ms`;
+  return time % (60 * SECOND) ? `${time / SECOND} s` : `${time / (60 * SECOND)} min`;
 }
 
 /** Keeps the experiment in the address of the page, which can be shared. */
@@ -359,13 +407,16 @@ function drawRuns() {
     title.setAttribute("aria-pressed", place === chosen);
     title.disabled = histories.length === 1;
     const counts = history.countsAt(now);
+    const { what, took } = history.detectionAt(now);
+    const traffic = history.trafficAt(now);
     const facts = [
-      ["Crash detected by all after", counts.detection === undefined ? "–" : inSeconds(counts.detection)],
+      [`${what} detected by all after`, took === undefined ? "–" : inSeconds(took)],
+      ["Traffic per node", traffic === undefined ? "–" : `${traffic.toLocaleString("en")} B/s`],
       ["False Downs", counts.false_downs ?? 0],
       ["False suspicions", counts.false_suspicions ?? 0],
       ["Datagrams sent", (counts.datagrams ?? 0).toLocaleString("en")],
     ];
-    const shown = history.detector + JSON.stringify(facts);
+    const shown = history.detector + text + JSON.stringify(facts);
     if (card.dataset.shown === shown) return;
     card.dataset.shown = shown;
     title.textContent = titleOf(history);
@@ -425,7 +476,7 @@ function describeLink({ loss, latency }) {
 /** Returns buttons that show a beginner what to try. */
 function examples() {
   const half = Array.from({ length: Math.floor(experiment.nodes / 2) }, (_, node) => node);
-  return [["Kill n1", "kill", [1]], ["Freeze n2", "freeze", [2]], ["Cut off half", "cut", half]].map(([text, kind, nodes]) => {
+  return [["Kill n1", "kill", [1]], ["Freeze n2", "freeze", [2]], ["Pause n0's host", "pause", [0]], ["Cut off half", "cut", half]].map(([text, kind, nodes]) => {
     const button = element("button", { type: "button" }, text);
     button.addEventListener("click", () => {
       select(nodes);
@@ -542,6 +593,7 @@ async function start() {
   byId("seed").value = experiment.seed;
   byId("speed").value = speed;
   showSelection();
+  showSettings();
   showNetwork();
   listFaults();
   play(playing);
@@ -564,6 +616,8 @@ function listen() {
   for (const [id, key] of [["count", "nodes"], ["seed", "seed"]]) {
     on(id, "change", ({ target }) => target.reportValidity() && begin({ [key]: Number(target.value) }));
   }
+  on("down-after", "change", ({ target }) => changeSettings({ down_after: Number(target.value) }));
+  on("max-freeze", "change", ({ target }) => changeSettings({ max_freeze: Number(target.value) }));
   on("detectors", "change", () => {
     const others = [...byId("detectors").querySelectorAll(":checked")].map((box) => box.value);
     experiment.detectors = [offer.detectors[0].name, ...others];

@@ -6,9 +6,6 @@ use crate::types::{Index, NameHash};
 use crate::wire::Nonce;
 use crate::{Instant, RequestId};
 
-/// A timeout that comes later than this means that the process was stopped, not busy.
-const STALL_THRESHOLD: Duration = Duration::from_millis(500);
-
 /// After a shorter stop, this node still spreads updates in time. Otherwise a process that waits a second for a processor, again and
 /// again, would hardly ever do that: members would stay suspect because their refutations do not spread.
 pub(crate) const LONG_STALL_THRESHOLD: Duration = Duration::from_secs(3);
@@ -30,8 +27,10 @@ pub(crate) enum Timer {
     Verifier,
     /// The seeds are looked up.
     Seeds,
-    /// A member that is missing is dialled.
+    /// Dial a random missing member.
     Reconnect,
+    /// Dial the next missing member on the ring.
+    ReconnectSweep,
     /// This node compares what it knows with a random member.
     AntiEntropy,
     /// A member that has reached its limit gets further pages.
@@ -154,12 +153,14 @@ impl Timers {
         Some(self.set.swap_remove(place).timer)
     }
 
-    /// If this input comes much later than the first timer and the last input, moves the timers by as much. Those that only spread
-    /// updates stay if the stop was shorter than [`LONG_STALL_THRESHOLD`].
-    pub(crate) fn shift_if_late(&mut self, now: Instant) -> Option<Duration> {
+    /// Detects that the process was stopped: this input comes over `tolerance` after both the first
+    /// timer and the last input. Then postpones the timers by the delay, and returns the delay.
+    ///
+    /// Timers that only spread updates stay if the stop was shorter than [`LONG_STALL_THRESHOLD`].
+    pub(crate) fn shift_if_late(&mut self, now: Instant, tolerance: Duration) -> Option<Duration> {
         let last_input = std::mem::replace(&mut self.last_input, now);
         let next = self.next()?;
-        if now.saturating_since(next.max(last_input)) <= STALL_THRESHOLD {
+        if now.saturating_since(next.max(last_input)) <= tolerance {
             return None;
         }
         let late = now - next;
@@ -179,6 +180,8 @@ impl Timers {
 mod tests {
     use super::*;
 
+    const TOLERANCE: Duration = Duration::from_millis(500);
+
     const fn at(ms: u64) -> Instant {
         Instant::from_nanos(ms * 1_000_000)
     }
@@ -188,8 +191,8 @@ mod tests {
         let mut timers = Timers::default();
         timers.set(Timer::Reconnect, at(1_000));
         timers.set(Timer::Ping(RequestId(2)), at(1_500));
-        assert_eq!(timers.shift_if_late(at(1_500)), None);
-        assert_eq!(timers.shift_if_late(at(5_000)), Some(Duration::from_secs(4)));
+        assert_eq!(timers.shift_if_late(at(1_500), TOLERANCE), None);
+        assert_eq!(timers.shift_if_late(at(5_000), TOLERANCE), Some(Duration::from_secs(4)));
         assert!(matches!(timers.pop_due(at(5_000)), Some(Timer::Reconnect)));
         assert!(timers.pop_due(at(5_499)).is_none());
         assert!(matches!(timers.pop_due(at(5_500)), Some(Timer::Ping(RequestId(2)))));
@@ -200,12 +203,12 @@ mod tests {
         let mut timers = Timers::default();
         timers.set(Timer::Verifier, at(1_000));
         timers.set(Timer::Gossip, at(1_200));
-        assert_eq!(timers.shift_if_late(at(2_000)), Some(Duration::from_secs(1)));
+        assert_eq!(timers.shift_if_late(at(2_000), TOLERANCE), Some(Duration::from_secs(1)));
         assert!(matches!(timers.pop_due(at(2_000)), Some(Timer::Verifier)));
         assert!(matches!(timers.pop_due(at(2_000)), Some(Timer::Gossip)));
         timers.set(Timer::Verifier, at(3_000));
         timers.set(Timer::Gossip, at(3_200));
-        assert_eq!(timers.shift_if_late(at(6_000)), Some(Duration::from_secs(3)));
+        assert_eq!(timers.shift_if_late(at(6_000), TOLERANCE), Some(Duration::from_secs(3)));
         assert!(matches!(timers.pop_due(at(6_000)), Some(Timer::Verifier)));
         assert!(timers.pop_due(at(6_000)).is_none());
     }

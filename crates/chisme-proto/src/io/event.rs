@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::Refusal;
 use crate::types::numbered;
@@ -135,6 +136,16 @@ pub enum Event<M = MemberView, S = Infallible> {
         /// The address at which members see this node, if one has answered.
         observed: Option<SocketAddr>,
     },
+    /// A member consistently answers too slowly for the configured `down_after`, so it may be
+    /// reported down although it runs. Repeated only to suggest a longer value.
+    HighLatency {
+        /// The slow member.
+        peer: NodeName,
+        /// The fastest of its recent answers.
+        round_trip: Duration,
+        /// A value of `down_after` that suits this round trip.
+        suggested: Duration,
+    },
     /// Datagrams were dropped. There is at most one such event per source in ten seconds.
     Rejected {
         /// The source address.
@@ -169,6 +180,7 @@ impl<M, S> Event<M, S> {
             | Self::NameConflict { .. }
             | Self::Refused { .. }
             | Self::Unreached { .. }
+            | Self::HighLatency { .. }
             | Self::Rejected { .. }
             | Self::Lagged(_)
             | Self::Stopped(_) => None,
@@ -197,6 +209,9 @@ impl Event {
             }
             Self::Refused { peer, by_peer, reason } => Event::Refused { peer, by_peer, reason },
             Self::Unreached { advertised, observed } => Event::Unreached { advertised, observed },
+            Self::HighLatency { peer, round_trip, suggested } => {
+                Event::HighLatency { peer, round_trip, suggested }
+            }
             Self::Rejected { from, reason, count } => Event::Rejected { from, reason, count },
             Self::Lagged(lost) => Event::Lagged(lost),
             Self::Stopped(reason) => Event::Stopped(reason),

@@ -13,7 +13,7 @@ use crate::context::{Action, Carrier, Context, Timer};
 use crate::membership::Peer;
 use crate::types::is_usable;
 use crate::wire::{Body, Challenge, Hello, HelloAck, Nonce, Proof, RefusalBody, Welcome};
-use crate::{ContactResult, NodeName, Output, Refusal, RequestId, Session};
+use crate::{ContactResult, Detector, Instant, NodeName, Output, Refusal, RequestId, Session};
 
 /// The waits after each Hello. Then it is given up.
 const HELLO_WAITS_MS: [u64; 5] = [200, 300, 500, 1000, 1000];
@@ -43,6 +43,8 @@ pub(super) struct Attempt {
     pub(super) dial_reason: DialReason,
     pub(super) stage: Stage,
     pub(super) tries: usize,
+    /// When the first datagram of this stage was sent.
+    started: Instant,
     /// How often the address was asked again from a new port.
     new_port_retries: u8,
 }
@@ -95,6 +97,7 @@ impl Join {
             dial_reason,
             stage: Stage::Hello,
             tries: 0,
+            started: cx.now,
             new_port_retries: 0,
         };
         self.attempts.insert(nonce, attempt);
@@ -169,7 +172,17 @@ impl Join {
             return self.end_attempt(nonce, ContactResult::NoAnswer, cx);
         };
         attempt.tries += 1;
-        cx.timers.set(Timer::Dial(nonce), cx.now + Duration::from_millis(wait));
+        if attempt.tries == 1 {
+            attempt.started = cx.now;
+        }
+        let mut due = cx.now + Duration::from_millis(wait);
+        if attempt.tries == waits.len() {
+            // Outlast the round trip of a distant member. With a short `down_after`, the probes
+            // after the handshake still lead to the latency warning.
+            let default = Detector::default().max_round_trip();
+            due = due.max(attempt.started + cx.config.detector.max_round_trip().max(default));
+        }
+        cx.timers.set(Timer::Dial(nonce), due);
         attempt.send(nonce, cx);
         let is_silent_seed =
             attempt.dial_reason == DialReason::Seed && matches!(attempt.stage, Stage::Hello);

@@ -1,7 +1,11 @@
 //! Reconnects to members that are down, which heals partitions.
 //!
 //! If a member answers the handshake, the verifier probes it, and it refutes the Down with a higher incarnation. So two
-//! halves of a partition become one cluster again. The longer a member is missing, the less often it is dialled.
+//! halves of a partition become one cluster again. The longer a member is missing, the less often it is dialled
+//! at random.
+//!
+//! As in the probe schedule, random choice makes the usual case fast, and a [`Sweep`] in ring order
+//! bounds the worst case.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -12,7 +16,7 @@ use rand::seq::IndexedRandom;
 
 use crate::context::{Action, Context, Timer};
 use crate::membership::{Entry, Peer, RESTART_WINDOW, StatusChange};
-use crate::types::Id;
+use crate::types::{Id, NameHash};
 use crate::wire::{Body, Introduction};
 use crate::{Endpoints, Instant, MemberState};
 
@@ -27,8 +31,58 @@ const ABSENCE_PER_INTERVAL: u32 = 100;
 /// How many members that are missing the whole cluster dials in a period.
 const DIALS_PER_CLUSTER: u32 = 3;
 
+/// The time in which a cluster dials every member that is down. Any of them may be the only
+/// survivor behind a partition, which must merge within 60 s.
+const SWEEP_PERIOD: Duration = Duration::from_secs(45);
+
+/// Dials this node's share of the down members in turn. With random dials alone,
+/// `heal-among-the-dead` takes 297 s, and 1,109 s for a pair.
+#[derive(Debug, Default)]
+pub(crate) struct Sweep {
+    /// The member that was dialled last.
+    last: Option<NameHash>,
+}
+
+impl Sweep {
+    /// Dials the next member, and sets the timer so that a full turn takes [`SWEEP_PERIOD`].
+    pub(crate) fn due(&mut self, cx: &mut Context<'_>) {
+        let share = own_share(cx);
+        let after_last = share.iter().find(|entry| Some(entry.hash()) > self.last);
+        // `on_change` sets the timer again.
+        let Some(next) = after_last.or(share.first()) else { return };
+        self.last = Some(next.hash());
+        dial(next, cx);
+        let count = u32::try_from(share.len()).unwrap_or(u32::MAX);
+        cx.timers.set(Timer::ReconnectSweep, cx.now + SWEEP_PERIOD / count);
+    }
+}
+
+/// Returns the down members that this node sweeps, sorted by name hash.
+///
+/// Each belongs to its nearest predecessor on the ring that saw it go down. Members that joined
+/// later have never heard of it.
+fn own_share<'a>(cx: &Context<'a>) -> Vec<&'a Entry> {
+    let mut share = Vec::new();
+    // The earliest time at which a member between this node and `entry` came up. For a down
+    // member, `since` is when it went down.
+    let mut witnessed_since = cx.now;
+    for entry in cx.members.after(cx.local.hash) {
+        if entry.is_up() {
+            witnessed_since = witnessed_since.min(entry.since);
+        } else if entry.state() == MemberState::Down && entry.since <= witnessed_since {
+            share.push(entry);
+        }
+    }
+    share.sort_unstable_by_key(|entry| entry.hash());
+    share
+}
+
 /// If a member is missing, this node dials it from time to time.
 pub(crate) fn on_change(change: &StatusChange, cx: &mut Context<'_>) {
+    if change.changes_who_is_up && cx.members.tombstones() > 0 {
+        // The share may have grown.
+        cx.timers.set_earlier(Timer::ReconnectSweep, cx.now + SWEEP_PERIOD / 4);
+    }
     if change.status.is_up() {
         return;
     }
@@ -65,9 +119,13 @@ pub(crate) fn due(vacant_seeds: &BTreeSet<SocketAddr>, cx: &mut Context<'_>) {
         MAX_RECONNECT_INTERVAL.as_millis() / interval_for(entry, now).as_millis()
     });
     if let Ok(entry) = chosen {
-        cx.counters.heal_attempts += 1;
-        cx.act(Action::Dial { addrs: cx.dial_addresses(entry), member: None });
+        dial(entry, cx);
     }
+}
+
+fn dial(missing: &Entry, cx: &mut Context<'_>) {
+    cx.counters.heal_attempts += 1;
+    cx.act(Action::Dial { addrs: cx.dial_addresses(missing), member: None });
 }
 
 fn should_reconnect(entry: &Entry, vacant_seeds: &BTreeSet<SocketAddr>, now: Instant) -> bool {

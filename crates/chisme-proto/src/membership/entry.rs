@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::AddressTable;
 use super::addresses::{AddressSet, Addresses};
-use crate::types::{Flags, Id, Index, NameHash, ShortId, Status};
+use crate::types::{ESTABLISHED_AFTER, Flags, Id, Index, NameHash, ShortId, Status};
 use crate::wire::{Origin, Published, Update};
 use crate::{Endpoints, Instant, MemberState, NodeName, Reachability, Session};
 
@@ -52,6 +52,8 @@ pub(crate) struct Entry {
     pub(super) record_state: RecordState,
     /// Whether the process listens for lifelines.
     pub(crate) accepts_lifelines: bool,
+    /// Whether the process was already established at `since`.
+    pub(super) was_established: bool,
     /// The state that users saw last; none if the member was never up.
     pub(super) shown: Option<MemberState>,
     /// Since when this process is up, or is not. A suspicion does not change that.
@@ -74,6 +76,7 @@ impl Entry {
             record: None,
             record_state: RecordState::Known,
             accepts_lifelines: false,
+            was_established: false,
             shown: None,
             since: Instant::default(),
         }
@@ -120,14 +123,23 @@ impl Entry {
     /// Takes the flags of a process that has come up, or is new here.
     pub(super) fn set_flags(&mut self, flags: Flags) {
         self.accepts_lifelines = flags.accepts_lifelines;
+        self.was_established |= flags.is_established;
         if flags.has_record && self.record.is_none() {
             self.record_state = RecordState::Unknown;
         }
     }
 
-    fn flags(&self) -> Flags {
-        let has_record = !self.is_known_to_have_no_record();
-        Flags { has_record, accepts_lifelines: self.accepts_lifelines }
+    fn flags(&self, now: Instant) -> Flags {
+        Flags {
+            has_record: !self.is_known_to_have_no_record(),
+            accepts_lifelines: self.accepts_lifelines,
+            is_established: self.is_established(now),
+        }
+    }
+
+    /// Returns whether the process is known to have run for over [`ESTABLISHED_AFTER`].
+    pub(crate) fn is_established(&self, now: Instant) -> bool {
+        self.was_established || now - self.since > ESTABLISHED_AFTER
     }
 
     pub(crate) fn is_known_to_have_no_record(&self) -> bool {
@@ -252,9 +264,9 @@ impl Entry {
     }
 
     /// Returns an update that says this of the member.
-    pub(crate) fn update_with(&self, status: Status) -> Update {
+    pub(crate) fn update_with(&self, status: Status, now: Instant) -> Update {
         Update::new(self.name.clone(), self.session, self.endpoints(), status)
-            .with_flags(self.flags())
+            .with_flags(self.flags(now))
     }
 
     /// Returns whether an update replaces what this node knows of the member.

@@ -122,6 +122,11 @@ impl LocalHealth {
         delays[1]
     }
 
+    /// Returns the longest of the last three delays.
+    pub(crate) fn longest_delay(&self) -> Duration {
+        self.delays.into_iter().max().unwrap_or_default()
+    }
+
     /// Returns for how long no member has answered a probe. None if no member ever has.
     pub(crate) fn unanswered_for(&self, now: Instant) -> Option<Duration> {
         Some(self.run_time(now) - self.last_answer?)

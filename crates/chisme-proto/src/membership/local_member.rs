@@ -5,7 +5,9 @@ use std::net::SocketAddr;
 use super::clock::Clock;
 use super::local_health::LocalHealth;
 use super::{AddressTable, Entry};
-use crate::types::{Flags, Incarnation, NameHash, Progress, ShortId, Status, is_usable};
+use crate::types::{
+    ESTABLISHED_AFTER, Flags, Incarnation, NameHash, Progress, ShortId, Status, is_usable,
+};
 use crate::wire::envelope::{MAX_BODY, MAX_DATAGRAM};
 use crate::wire::{Origin, SECTION_HEADER_LEN, Sender, Update};
 use crate::{Config, Endpoints, Identity, Instant, MemberState, NodeName, NodeState, Session};
@@ -74,13 +76,18 @@ impl LocalMember {
     }
 
     /// Returns an update that tells others that this node is alive.
-    pub(crate) fn update(&self) -> Update {
+    pub(crate) fn update(&self, now: Instant) -> Update {
         let alive = Status::new(MemberState::Alive, self.incarnation);
-        Update::new(self.name.clone(), self.session, self.endpoints, alive).with_flags(self.flags())
+        Update::new(self.name.clone(), self.session, self.endpoints, alive)
+            .with_flags(self.flags(now))
     }
 
-    const fn flags(&self) -> Flags {
-        Flags { has_record: self.progress.version > 0, accepts_lifelines: self.accepts_lifelines }
+    fn flags(&self, now: Instant) -> Flags {
+        Flags {
+            has_record: self.progress.version > 0,
+            accepts_lifelines: self.accepts_lifelines,
+            is_established: now - self.started > ESTABLISHED_AFTER,
+        }
     }
 
     pub(crate) fn awaits_member_list(&self) -> bool {
@@ -95,12 +102,12 @@ impl LocalMember {
         ShortId::new(self.hash, self.session)
     }
 
-    pub(crate) fn as_sender(&self) -> Sender {
+    pub(crate) fn as_sender(&self, now: Instant) -> Sender {
         Sender {
             name: self.name.clone(),
             endpoints: self.endpoints,
             incarnation: self.incarnation,
-            flags: self.flags(),
+            flags: self.flags(now),
         }
     }
 

@@ -191,9 +191,9 @@ impl Members {
     }
 
     /// Returns an update that tells others of a member.
-    pub(crate) fn update_about(&self, entry: &Entry) -> Update {
+    pub(crate) fn update_about(&self, entry: &Entry, now: Instant) -> Update {
         let last_number = self.progress(entry).checkpoint;
-        let update = entry.update_with(entry.status).with_last_number(last_number);
+        let update = entry.update_with(entry.status, now).with_last_number(last_number);
         match self.cause(entry) {
             Some(cause) => update.with_cause(cause.clone()),
             None => update,
@@ -355,6 +355,8 @@ impl Members {
             self.end_wait(id.index);
         }
         let entry = self.at_mut(id.index)?;
+        // `since` may be reset below.
+        entry.was_established = !is_new_process && entry.is_established(now);
         entry.apply(id, status, endpoints);
         if changes_who_is_up || is_blank {
             entry.since = now;
@@ -595,6 +597,19 @@ impl Members {
             is_record_known: entry.record_state == RecordState::Known,
             is_local: false,
         })
+    }
+
+    /// Returns the number of members that are up at an address of this node's host. Loopback
+    /// addresses do not count.
+    pub(crate) fn up_on_this_host(&self) -> usize {
+        let mut count = 0;
+        for entry in self.iter().filter(|entry| entry.is_up()) {
+            let Some(first) = entry.endpoints().iter().next() else { continue };
+            if !first.ip().is_loopback() && self.host_addresses.contains(&first.ip()) {
+                count += 1;
+            }
+        }
+        count
     }
 
     fn is_on_this_host(&self, endpoints: &Endpoints) -> bool {

@@ -89,7 +89,7 @@ impl Node {
             }
             let alive = Status::new(MemberState::Alive, 0);
             let update = Update::new(member.name.clone(), member.session, member.endpoints, alive);
-            let update = update.with_flags(Flags { has_record: false, accepts_lifelines: true });
+            let update = update.with_flags(Flags { accepts_lifelines: true, ..Flags::default() });
             if !self.admits_assumed(&update) {
                 self.counters.updates_withheld += 1;
                 continue;

@@ -1,15 +1,16 @@
 //! Dispatches each expired timer to the component that set it.
 
 use super::{Components, Node, Phase};
-use crate::Output;
 use crate::context::{LONG_STALL_THRESHOLD, Timer};
 use crate::join::{NameWinner, reconnect};
+use crate::{Detector, Output};
 
 impl Node {
     /// If the first timer is very late, this process was stopped. Timers and suspicions move by as
     /// much, so that what arrived meanwhile is read before anybody is found down.
     pub(super) fn shift_if_frozen(&mut self) -> bool {
-        let Some(late) = self.timers.shift_if_late(self.now) else { return false };
+        let tolerance = self.config.detector.probe_timeout;
+        let Some(late) = self.timers.shift_if_late(self.now, tolerance) else { return false };
         self.counters.freezes += 1;
         self.local.health.note_stop(late);
         self.members.restart_record_timeouts(self.now);
@@ -18,7 +19,13 @@ impl Node {
             self.timers.set_earlier(Timer::Seeds, self.now);
             self.run(|components, cx| components.pubsub.resumed(cx));
         }
-        tracing::warn!(late_ms = late.as_millis(), "the process was paused; extending timeouts");
+        // With a short `down_after`, a busy host has many brief stops.
+        if late > Detector::default().probe_timeout {
+            tracing::warn!(
+                late_ms = late.as_millis(),
+                "the process was paused; extending timeouts"
+            );
+        }
         true
     }
 
@@ -49,6 +56,7 @@ impl Node {
                 self.run(|components, cx| reconnect::due(&components.join.vacant_seeds(cx), cx));
                 self.forget_old_tombstones();
             }
+            Timer::ReconnectSweep => self.run(|components, cx| components.sweep.due(cx)),
             Timer::AntiEntropy => {
                 self.run(|components, cx| components.anti_entropy.due(cx));
                 self.apply_mtu();

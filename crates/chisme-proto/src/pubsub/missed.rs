@@ -9,10 +9,6 @@ use crate::{Instant, MemberState, Output, Received};
 /// The doubts within this time after a `Missed` become one further `Missed`, unless a message comes between them.
 const COALESCE_PERIOD: Duration = Duration::from_millis(500);
 
-/// An unknown member that has run for longer is not just joining: it comes from another cluster, or from the other side of a
-/// partition that began before this node joined (`reader_that_joined_during_a_partition_gets_missed`).
-const STRANGER_AGE_THRESHOLD: Duration = Duration::from_secs(5);
-
 /// Why messages may be missing.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Doubt {
@@ -77,9 +73,11 @@ impl Missed {
         if change.previous_state.is_some() {
             return None;
         }
-        let started = change.id.session.unix_millis();
-        let age = Duration::from_millis(cx.local.clock.unix_millis(cx.now).saturating_sub(started));
-        (age > STRANGER_AGE_THRESHOLD).then_some(Doubt::MemberReturned)
+        // An unknown member that is not just joining comes from another cluster, or from behind a
+        // partition that is older than this node
+        // (`reader_that_joined_during_a_partition_gets_missed`).
+        let member = cx.members.exactly(&change.id)?;
+        member.is_established(cx.now).then_some(Doubt::MemberReturned)
     }
 
     /// Returns whether the only peer has left and is back at once. Then nobody can have confirmed a message meanwhile.

@@ -9,7 +9,7 @@ use crate::context::{Action, Context, Timer};
 use crate::membership::{Entry, RunTime};
 use crate::types::Id;
 use crate::wire::{Checkpoint, ContentId, Item, Malformed, Origin, message_from_bytes};
-use crate::{Instant, MemberState, NodeName, Session, Usage};
+use crate::{Detector, Instant, MemberState, NodeName, Session, Usage};
 
 /// A message may take a longer way than the next one, so a node waits before it requests it.
 const REORDER_DELAY: Duration = Duration::from_millis(30);
@@ -188,8 +188,10 @@ impl PubSub {
             stream.end = End::Closed;
         }
         // A neighbour that is out of reach for longer calls members down, and so gets `Missed`.
-        let detector = &cx.config.detector;
-        let longest_detection = detector.probe_period + 4 * detector.suspicion_timeout;
+        // A short `down_after` does not shorten this, because a paused neighbour detects nothing.
+        let default = Detector::default();
+        let suspicion = cx.config.detector.longest_suspicion().max(default.longest_suspicion());
+        let longest_detection = default.probe_period + suspicion;
         for delay in [FIRST_DEPARTURE_REPEAT, longest_detection] {
             if self.streams.departures.len() < MAX_DEPARTURE_REPEATS {
                 self.streams.departures.insert((cx.now + delay, entry.origin()), cx.now);

@@ -38,7 +38,7 @@ impl Security {
             sequence: self.sequence,
         };
         let mut datagram = envelope::start();
-        let mut sender = cx.local.as_sender();
+        let mut sender = cx.local.as_sender(cx.now);
         let all_endpoints = sender.endpoints;
         sender.endpoints = all_endpoints.firsts();
         // From others, the receiver knows the further endpoints, or it hears of them in updates.

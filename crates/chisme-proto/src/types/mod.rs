@@ -29,7 +29,7 @@ pub(crate) use digest::{
 pub use down_cause::{DownCause, DownReason};
 pub use endpoints::{DEFAULT_PORT, Endpoints, KERNEL_PORT, PORT_SPAN, is_allowed};
 pub(crate) use endpoints::{MAX_EXTRA_ENDPOINTS, canonical, is_usable};
-pub(crate) use flags::Flags;
+pub(crate) use flags::{ESTABLISHED_AFTER, Flags};
 pub use greeting::Greeting;
 pub use identity::{Identity, Session};
 pub use ids::RequestId;

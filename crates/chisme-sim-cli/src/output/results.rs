@@ -124,7 +124,7 @@ fn figures(all: &Summary) -> [String; 12] {
         all.flaps.to_string(),
         rate(all.datagrams_in_faults),
         rate(all.datagrams_at_rest),
-        format!("{:.0}", all.bytes_per_second),
+        all.bytes_at_rest.map_or_else(|| rate(None), |bytes| format!("{bytes:.0}")),
     ]
 }
 

@@ -8,10 +8,10 @@ use super::error_log::Errors;
 use super::outcome::{Change, Flight, ProcessChange, Receipt, Verdict};
 use super::run::{form, observed, verdict_of};
 use crate::faults::FaultSpan;
-use crate::observers::{Recorder, Rules};
-use crate::scenario::{Scenario, ScenarioError};
+use crate::observers::{Recorder, Rules, TrafficMeter};
+use crate::scenario::{Fault, Scenario, ScenarioError};
 use crate::simulation::Simulation;
-use crate::world::{End, panics, seconds};
+use crate::world::{End, NodeSet, Scope, panics, seconds};
 
 /// A running scenario. Its history is that of [`run`](crate::run) with the same scenario and seed.
 ///
@@ -68,6 +68,10 @@ pub struct Counts {
     pub false_suspicions: u64,
     /// Datagrams sent.
     pub datagrams: u64,
+    /// Payload bytes sent.
+    pub bytes: u64,
+    /// Processes that exist now.
+    pub processes: usize,
 }
 
 impl Live {
@@ -114,6 +118,32 @@ impl Live {
         self.cluster.faults.spans(self.start)
     }
 
+    /// Returns the links among `nodes` that a fault blocks from its start to its end. `fault` is an
+    /// index into [`faults`](Self::faults). A link is the indices of its sender and its receiver in
+    /// `nodes`.
+    pub fn blocked_links(&self, fault: usize, nodes: &[usize]) -> Vec<(usize, usize)> {
+        let mut scopes = self.cluster.faults.cut_links(fault);
+        let span = self.faults()[fault];
+        if let Fault::Link { link, both_ways, .. } = span.fault
+            && let [from, to] = span.groups
+            && (span.fault.blocks_links() || link.loss == Some(1.0))
+        {
+            scopes.push(Scope::Between(NodeSet::of(from), NodeSet::of(to)));
+            if *both_ways {
+                scopes.push(Scope::Between(NodeSet::of(to), NodeSet::of(from)));
+            }
+        }
+        let mut links = Vec::new();
+        for (sender, &from) in nodes.iter().enumerate() {
+            for (receiver, &to) in nodes.iter().enumerate() {
+                if from != to && scopes.iter().any(|scope| scope.has(from, to)) {
+                    links.push((sender, receiver));
+                }
+            }
+        }
+        links
+    }
+
     /// Runs until this time, and returns the events. Does nothing if the time has passed or the run has ended.
     pub fn advance_to(&mut self, time: Duration) -> HistoryPart {
         let end = self.start + time;
@@ -139,10 +169,13 @@ impl Live {
 
     fn events(&mut self) -> HistoryPart {
         let rules: &Rules = self.cluster.world.observer().expect("it observes each run");
+        let meter: &TrafficMeter = self.cluster.world.observer().expect("it observes each run");
         let counts = Counts {
             false_downs: rules.figures.false_downs,
             false_suspicions: rules.figures.false_suspicions,
             datagrams: self.cluster.datagrams_sent(),
+            bytes: meter.total().bytes,
+            processes: self.cluster.world.running().count(),
         };
         let recorder = recorder(&mut self.cluster);
         let mut changes = std::mem::take(&mut recorder.changes);

@@ -198,19 +198,23 @@ pub(super) fn form(cluster: &mut Simulation, scenario: &Scenario) -> Option<Rule
 fn configure(cluster: &mut Simulation, scenario: &Scenario, rng: &mut ChaCha8Rng) {
     let nodes = &scenario.nodes;
     let size = u32::try_from(nodes.count).ok().and_then(NonZeroU32::new);
-    for n in 0..nodes.count {
-        let setup = cluster.setup(&format!("n{n}"));
-        scenario.config.apply(&mut setup.config);
-        setup.max_candidates = scenario.config.max_candidates;
-        if scenario.detector == DetectorMode::Baseline {
-            setup.baseline = size;
-        }
-    }
+    let mut tunings = vec![scenario.config.clone(); nodes.count];
+    let trial = cluster.setup("n0").config.clone();
     for one in &scenario.overrides {
         for n in one.nodes.resolve(nodes.count, &nodes.zones, &[], rng) {
-            let setup = cluster.setup(&format!("n{n}"));
-            one.config.apply(&mut setup.config);
-            setup.max_candidates = one.config.max_candidates.or(setup.max_candidates);
+            tunings[n] = one.config.or(&tunings[n]);
+            // Each override is valid alone. If two conflict, the last one wins.
+            if tunings[n].apply(&mut trial.clone()).is_err() {
+                tunings[n] = one.config.or(&scenario.config);
+            }
+        }
+    }
+    for (n, tuning) in tunings.iter().enumerate() {
+        let setup = cluster.setup(&format!("n{n}"));
+        tuning.apply(&mut setup.config).expect("the scenario was validated");
+        setup.max_candidates = tuning.max_candidates;
+        if scenario.detector == DetectorMode::Baseline {
+            setup.baseline = size;
         }
     }
 }

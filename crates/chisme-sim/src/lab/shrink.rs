@@ -306,7 +306,7 @@ max_members = 500
 
 [[override]]
 nodes = "node[1]"
-config = { preset = "fast", record_bytes = 100 }
+config = { down_after = "2s", record_bytes = 100 }
 
 [[fault]]
 at = "2s"

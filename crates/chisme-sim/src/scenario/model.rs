@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use chisme_proto::{Config, Preset, Tags};
+use chisme_proto::{Config, ConfigError, Detector, Tags};
 use serde::{Deserialize, Serialize};
 
 use super::expect::{Expect, Target};
@@ -222,9 +222,12 @@ macro_rules! tuning {
         #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
         #[serde(default, deny_unknown_fields)]
         pub struct Tuning {
-            /// The preset of the detector. Settings that are given here override it.
-            #[serde(deserialize_with = "values::preset")]
-            pub preset: Option<Preset>,
+            /// The time in which a dead host is down. See [`Detector::new`].
+            #[serde(deserialize_with = "span")]
+            pub down_after: Option<Duration>,
+            /// How long a process may be frozen while its host answers. See [`Detector::new`].
+            #[serde(deserialize_with = "span")]
+            pub max_freeze: Option<Duration>,
             /// The size of the tags that each node publishes from its start on, in bytes of text, 0 to 16,000.
             pub record_bytes: Option<usize>,
             /// Makes the node a candidate for a job with this bound, 1 to 256.
@@ -233,38 +236,49 @@ macro_rules! tuning {
         }
 
         impl Tuning {
-            /// Applies all settings to the configuration of a node.
-            pub(crate) fn apply(&self, config: &mut Config) {
-                if let Some(preset) = self.preset {
-                    config.detector = preset.detector();
+            /// Returns these settings, with those of `base` where they are unset.
+            pub(crate) fn or(&self, base: &Self) -> Self {
+                Self {
+                    down_after: self.down_after.or(base.down_after),
+                    max_freeze: self.max_freeze.or(base.max_freeze),
+                    record_bytes: self.record_bytes.or(base.record_bytes),
+                    max_candidates: self.max_candidates.or(base.max_candidates),
+                    $($name: self.$name.or(base.$name),)*
                 }
+            }
+
+            /// Applies all settings to the configuration of a node, and validates the result.
+            pub(crate) fn apply(&self, config: &mut Config) -> Result<(), ConfigError> {
+                let down_after = self.down_after.unwrap_or(Detector::DEFAULT_DOWN_AFTER);
+                config.detector = Detector::new(down_after, self.max_freeze)?;
                 $(if let Some(value) = self.$name {
                     config.$($place).+ = value;
                 })*
                 if let Some(bytes) = self.record_bytes {
                     config.record.tags = tags_of(bytes, LETTERS[0]);
                 }
+                config.validate()
             }
         }
     };
 }
 
 tuning! {
-    /// See [`Detector::probe_period`](chisme_proto::Detector::probe_period).
+    /// See [`Detector::probe_period`].
     #[serde(deserialize_with = "span")]
     probe_period: Duration => detector.probe_period,
-    /// See [`Detector::probe_timeout`](chisme_proto::Detector::probe_timeout).
+    /// See [`Detector::probe_timeout`].
     #[serde(deserialize_with = "span")]
     probe_timeout: Duration => detector.probe_timeout,
-    /// See [`Detector::indirect_probes`](chisme_proto::Detector::indirect_probes).
+    /// See [`Detector::indirect_probes`].
     indirect_probes: u8 => detector.indirect_probes,
-    /// See [`Detector::suspicion_timeout`](chisme_proto::Detector::suspicion_timeout).
+    /// See [`Detector::suspicion_timeout`].
     #[serde(deserialize_with = "span")]
     suspicion_timeout: Duration => detector.suspicion_timeout,
-    /// See [`Detector::ask_period`](chisme_proto::Detector::ask_period).
+    /// See [`Detector::ask_period`].
     #[serde(deserialize_with = "span")]
     ask_period: Duration => detector.ask_period,
-    /// See [`Detector::busy_timeout`](chisme_proto::Detector::busy_timeout).
+    /// See [`Detector::busy_timeout`].
     #[serde(deserialize_with = "span")]
     busy_timeout: Duration => detector.busy_timeout,
     /// See [`Config::forget_after`].

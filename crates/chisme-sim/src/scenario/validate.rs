@@ -176,7 +176,8 @@ fn config(scenario: &Scenario) -> Checked {
             return wrong(&place, "is empty and changes nothing: give it a setting");
         }
         let mut config = config.clone();
-        tuning(&one.config, nodes, &mut config).map_err(|error| error.within(&place))?;
+        tuning(&one.config.or(&scenario.config), nodes, &mut config)
+            .map_err(|error| error.within(&place))?;
     }
     Ok(())
 }
@@ -195,8 +196,7 @@ fn tuning(tuning: &Tuning, nodes: &Nodes, config: &mut Config) -> Checked {
     }
     within("record_bytes", tuning.record_bytes.unwrap_or(0), 0..=MAX_RECORD_BYTES)?;
     within("max_candidates", tuning.max_candidates.unwrap_or(1), 1..=MAX_PARTICIPANTS)?;
-    tuning.apply(config);
-    config.validate().map_err(|error| meaning("", error))
+    tuning.apply(config).map_err(|error| meaning("", error))
 }
 
 /// Checks that limits are finite and not negative, and that known misses are among the expectations.

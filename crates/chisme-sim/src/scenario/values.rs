@@ -2,7 +2,6 @@
 
 use std::ops::RangeInclusive;
 
-use chisme_proto::Preset;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 
@@ -29,8 +28,4 @@ pub(super) fn range<'de, D: Deserializer<'de>, T: TryFrom<u64>>(
         (Ok(from), Ok(to)) if first <= last => Ok(from..=to),
         _ => Err(D::Error::custom(format!("{text:?} is an empty range"))),
     }
-}
-
-pub(super) fn preset<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Preset>, D::Error> {
-    String::deserialize(from)?.parse().map(Some).map_err(D::Error::custom)
 }

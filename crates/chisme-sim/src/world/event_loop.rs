@@ -95,6 +95,9 @@ impl World {
     /// answers. Only the sockets of questions get such errors.
     fn turn_away(&mut self, index: usize, len: usize, probe: Option<PendingProbe>) {
         let Some(probe) = probe.filter(|_| self.kernel_answers(index)) else { return };
+        if !self.hosts[index].icmp_limit.allow(probe.host, self.now) {
+            return;
+        }
         if let Fate::Arrives(journey) = self.network.fate(index, probe.host, len, self.now) {
             self.network.turned_away += 1;
             self.schedule(self.now + journey.after, Scheduled::Refused(probe));

@@ -16,6 +16,7 @@ use rand::rngs::ChaCha8Rng;
 use super::baseline::Baseline;
 use super::clock::Clock;
 use super::event::PendingProbe;
+use super::icmp_limit::IcmpLimit;
 use super::member::Member;
 use super::network::Datagram;
 use super::panics;
@@ -118,6 +119,7 @@ pub(crate) struct Host {
     pub(crate) run: u64,
     /// Whether its last process was killed, so that its kernel still answers.
     pub(crate) outlives_process: bool,
+    pub(super) icmp_limit: IcmpLimit,
     /// The total running time of earlier processes.
     ran: Duration,
     /// The record of the current process, or of the last one.
@@ -212,6 +214,7 @@ impl Host {
             process: None,
             run: 0,
             outlives_process: false,
+            icmp_limit: IcmpLimit::default(),
             ran: Duration::ZERO,
             record: ProcessLog { view: View::new(registry), ..ProcessLog::default() },
             downs: Vec::new(),

@@ -36,6 +36,9 @@ impl World {
         if self.hosts.get(from)?.process.is_none() && !self.kernel_answers(from) {
             return None;
         }
+        if !self.hosts[from].icmp_limit.allow(to, sent) {
+            return None;
+        }
         match self.network.fate_of_segment(from, to, sent) {
             Fate::Arrives(journey) => Some(sent + journey.after),
             Fate::Lost | Fate::Held(_) | Fate::Rejected(_) => None,

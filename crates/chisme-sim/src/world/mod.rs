@@ -22,6 +22,7 @@ mod event_loop;
 mod hash;
 mod host;
 mod host_probe;
+mod icmp_limit;
 mod lifelines;
 mod machines;
 mod member;

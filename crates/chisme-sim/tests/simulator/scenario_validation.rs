@@ -101,7 +101,7 @@ fn settings_without_effect_are_rejected() {
     assert!(Scenario::parse("test", &config("record_bytes = 65000")).is_ok());
     let other = |with: &str| format!("{SPLIT}\n[[override]]\n{with}\n");
     refused(&other("nodes = 'node[1]'\nconfig = {}"), ["line 16, override.0.config", "is empty"]);
-    let ninth = "nodes = 'node[8]'\nconfig.preset = 'wan'";
+    let ninth = "nodes = 'node[8]'\nconfig.down_after = '8s'";
     refused(&other(ninth), ["line 15, override.0.nodes", "nodes 0 to 7"]);
     let endless = "nodes = 'node[1]'\nconfig = { record_bytes = 65001 }";
     refused(&other(endless), ["line 16, override.0.config.record_bytes", "65000"]);

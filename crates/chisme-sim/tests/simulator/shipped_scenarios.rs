@@ -13,13 +13,15 @@ use chisme_sim::{Results, Sweep, dissect, judge_targets, runs_all};
 
 /// Scenarios that take minutes of processor time, because of 1,000 nodes or a large grid.
 /// `.ci/nightly` runs them.
-const LARGE: [&str; 9] = [
+const LARGE: [&str; 11] = [
     "bootstrap",
+    "down-after",
+    "down-after-freeze",
+    "down-after-loss",
+    "down-after-pause",
     "faulty-1000",
     "lifeguard-interval",
     "one-way-loss-400",
-    "parameter-sweep",
-    "pause-ladder",
     "rest-load",
     "slow-thousand",
     "starved-readers",
@@ -35,12 +37,12 @@ const MANY: usize = 40;
 /// Trace hashes of a release build. Only a change of the protocol or of a scenario's random choices may
 /// change them. In that case replace them with the hashes that the test prints.
 const HASHES: [(&str, u64, u64); 6] = [
-    ("auth-hostile", 1, 0x143c_ac36_917e_b835),
-    ("clock-step-back", 2, 0x8cf9_86aa_fea3_5285),
-    ("dns-faults", 1, 0x6f5d_d3f0_d788_7074),
-    ("replay-after-restart", 1, 0xb293_1650_2c85_d1a8),
-    ("split-half-heal", 2, 0xf739_d75c_a1b4_df03),
-    ("swizzle-clog", 1, 0x44a2_1505_27e5_b4a0),
+    ("auth-hostile", 1, 0x74df_9a65_a72d_4fe1),
+    ("clock-step-back", 2, 0x674f_d22b_041e_1bac),
+    ("dns-faults", 1, 0xf905_f665_d7a7_f32f),
+    ("replay-after-restart", 1, 0x6a4f_4cb8_4670_882f),
+    ("split-half-heal", 2, 0x77f6_4a7d_1890_1565),
+    ("swizzle-clog", 1, 0x437f_3025_d4aa_39ca),
 ];
 
 /// Returns the file of each scenario by its name. Each file is in a folder of `simulations`.
@@ -125,6 +127,10 @@ fn small_scenarios_meet_their_targets() {
     for name in names() {
         let scenario = shipped(&name);
         if scenario.targets.is_empty() || scenario.nodes.count > MANY {
+            continue;
+        }
+        // These have 400 runs or more. `protocol::detection::settings` samples their targets.
+        if name.starts_with("down-after") {
             continue;
         }
         let results = Sweep::new(scenario.seeds.clone()).run(&scenario, |_| ());

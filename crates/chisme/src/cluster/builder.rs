@@ -72,7 +72,8 @@ pub struct Builder {
     pub(super) seeds: Vec<String>,
     pub(super) sources: Vec<Box<dyn SeedSource>>,
     pub(super) resolver: ResolverSettings,
-    pub(super) detector: Detector,
+    down_after: Duration,
+    max_freeze: Option<Duration>,
     pub(super) cadence: SeedCadence,
     pub(super) versions: VersionRange,
     pub(super) session: Option<Session>,
@@ -118,7 +119,8 @@ impl Builder {
             seeds: Vec::new(),
             sources: Vec::new(),
             resolver: ResolverSettings::default(),
-            detector: Detector::default(),
+            down_after: Detector::DEFAULT_DOWN_AFTER,
+            max_freeze: None,
             cadence: SeedCadence::default(),
             versions: VersionRange::default(),
             session: None,
@@ -328,9 +330,26 @@ impl Builder {
         self
     }
 
-    /// Sets the parameters of the failure detector.
-    pub fn detector(mut self, detector: Detector) -> Self {
-        self.detector = detector;
+    /// Sets how soon a dead host is reported down, from 500 ms to five minutes. Default 4 s.
+    ///
+    /// This is the median time until all members know. A host may pause for 0.7 times as long.
+    /// Below the default, idle traffic grows in proportion. Choose at least eight times the longest
+    /// round trip; otherwise the node reports [`HighLatency`](crate::Event::HighLatency).
+    ///
+    /// Use the same value on all nodes. While they differ, as in a rolling restart, the shortest
+    /// value can get a member reported down everywhere. [`start`](Self::start) fails if the value
+    /// is out of range.
+    pub fn down_after(mut self, time: Duration) -> Self {
+        self.down_after = time;
+        self
+    }
+
+    /// Sets how long a process may be frozen while its host answers, before it is reported down.
+    /// Default 10 s, or [`down_after`](Self::down_after) if that is longer.
+    ///
+    /// [`start`](Self::start) fails if the value is below `down_after` or above one hour.
+    pub fn max_freeze(mut self, time: Duration) -> Self {
+        self.max_freeze = Some(time);
         self
     }
 
@@ -396,7 +415,8 @@ impl Builder {
         let cookie = self.cookie.as_ref().ok_or(StartError::NoCookie)?;
         let keys = key_ring(cookie, &self.accepted, cluster);
         let mut config = Config::new(keys.encrypting(self.encryption));
-        config.detector = self.detector.clone();
+        config.detector = Detector::new(self.down_after, self.max_freeze)
+            .map_err(|error| StartError::Config(error.to_string()))?;
         config.seeds = self.cadence.clone();
         config.versions = self.versions;
         config.record = self.record.clone();

@@ -6,6 +6,7 @@
 //! `requests` handles the calls of a `Cluster`, and `publishing` sends snapshots and events back.
 
 mod grants;
+mod icmp_waits;
 mod publishing;
 mod requests;
 mod seed_warnings;
@@ -26,6 +27,7 @@ use tokio::task::JoinSet;
 use tracing::Instrument;
 
 use self::grants::Grants;
+use self::icmp_waits::IcmpWaits;
 pub(crate) use self::publishing::Publisher;
 pub(crate) use self::requests::{Release, Request};
 use self::seed_warnings::SeedWarnings;
@@ -45,12 +47,11 @@ const MAX_DATAGRAMS: usize = 1_024;
 /// How long the task reads before it lets other tasks of the program run.
 const MAX_READ_TIME: Duration = Duration::from_millis(5);
 
-/// The maximum number of datagrams that wait for a refusal. Further ones are sent without. As many may wait for a reply at a
-/// new socket. Further ones are dropped.
+/// The maximum number of datagrams that wait for a reply at a new socket. Further ones are dropped.
 const MAX_PROBE_SOCKETS: usize = 64;
 
-/// The maximum number of host probes that wait for an ICMP error. Further ones are dropped. A dead host takes two places.
-const MAX_HOST_PROBES: usize = 32;
+/// How many probes of processes wait for an ICMP error, and how many probes of hosts.
+const MAX_ICMP_WAITS: usize = 48;
 
 /// How long a seed may take to greet on its TCP port. A probe ends before the next one starts, and
 /// before the dial ends.
@@ -82,9 +83,9 @@ pub(crate) struct Driver {
 #[derive(Default)]
 pub(crate) struct State {
     /// Datagrams that wait for a refusal. Only a connected socket gets ICMP errors.
-    awaiting_refusal: JoinSet<Option<Input<'static>>>,
+    awaiting_refusal: IcmpWaits<MAX_ICMP_WAITS>,
     /// Probes of members' hosts. Pings to suspects must not take their places.
-    host_probes: JoinSet<Option<Input<'static>>>,
+    host_probes: IcmpWaits<MAX_ICMP_WAITS>,
     /// Datagrams that wait for a reply at a new socket. Behind a virtual address, a new flow may reach another host.
     awaiting_reply: JoinSet<Option<(SocketAddr, Vec<u8>)>>,
     /// At most one for each seed that the node dials.
@@ -231,12 +232,8 @@ impl Driver {
             // wake-up also serves a request, the socket and the timer.
             biased;
             _ = stop.changed() => Wake::Stop,
-            Some(answer) = self.state.awaiting_refusal.join_next() => {
-                Wake::Probed(answer.ok().flatten())
-            }
-            Some(answer) = self.state.host_probes.join_next() => {
-                Wake::Probed(answer.ok().flatten())
-            }
+            Some(answer) = self.state.awaiting_refusal.next() => Wake::Probed(Some(answer)),
+            Some(answer) = self.state.host_probes.next() => Wake::Probed(Some(answer)),
             Some(result) = self.state.seed_probes.join_next() => Wake::Probed(result.ok()),
             Some(reply) = self.state.awaiting_reply.join_next() => {
                 Wake::ReplyAtNewSocket(reply.ok().flatten())
@@ -413,11 +410,10 @@ impl Driver {
         #[cfg(feature = "metrics")]
         self.state.metrics.sent.count(&bytes);
         if let Some(probe) = probe
-            && self.state.awaiting_refusal.len() < MAX_PROBE_SOCKETS
+            && self.state.awaiting_refusal.has_room()
             && let Some(refused) = self.transport.send_probe(&bytes, to)
         {
-            let answer = async move { refused.await.then_some(Input::Refused(probe)) };
-            self.state.awaiting_refusal.spawn(answer);
+            self.state.awaiting_refusal.spawn(to, refused, Input::Refused(probe));
             return;
         }
         if !self.transport.send(&bytes, to) {
@@ -445,12 +441,11 @@ impl Driver {
 
     fn probe_host(&mut self, member: SocketAddr, probe: ProbeId) {
         // A blocked member must look like a dead host.
-        if self.state.blocked.contains(&member) || self.state.host_probes.len() >= MAX_HOST_PROBES {
+        if self.state.blocked.contains(&member) || !self.state.host_probes.has_room() {
             return;
         }
         let responds = self.transport.probe_host(member);
-        let answer = async move { responds.await.then_some(Input::HostAnswered(probe)) };
-        self.state.host_probes.spawn(answer);
+        self.state.host_probes.spawn(member, responds, Input::HostAnswered(probe));
     }
 
     /// Finds out whether a node runs at a seed that does not answer.

@@ -54,6 +54,11 @@ pub(crate) fn event(event: &Event) {
         Event::Refused { peer, by_peer: false, reason } => {
             tracing::warn!(%peer, "refused {peer}: {reason}");
         }
+        Event::HighLatency { peer, round_trip, suggested } => tracing::warn!(
+            %peer,
+            "{peer} takes {} ms to answer, so running members may be reported down, and stay down: raise down_after to {suggested:?} on all nodes",
+            round_trip.as_millis()
+        ),
         Event::Unreached { advertised, observed } => {
             let seen = match observed {
                 Some(observed) => format!(" (peers see it at {observed})"),

@@ -4,7 +4,7 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-use chisme::{Cluster, Detector, Member, MemberState};
+use chisme::{Cluster, Member, MemberState};
 
 use super::{NEVER, SOON, join, node, unused_addr};
 
@@ -73,14 +73,10 @@ async fn crash_is_noticed_without_lifelines() {
     crash_is_noticed(["127.0.0.1", "127.0.0.1"], false).await;
 }
 
-/// Starts two nodes. The first one gives a silent member 1.5 s, or `busy_timeout` if the member's kernel answers.
-async fn pair(on: &str, busy_timeout: Duration) -> (Cluster, Cluster) {
-    let mut detector = Detector::default();
-    detector.probe_period = Duration::from_millis(100);
-    detector.probe_timeout = Duration::from_millis(50);
-    detector.suspicion_timeout = Duration::from_millis(1_500);
-    detector.busy_timeout = busy_timeout;
-    let a = node("a@h", on).detector(detector).start().await.expect("it starts");
+/// Starts two nodes. The first gives a silent member 2 s, or `max_freeze` if its kernel answers.
+async fn pair(on: &str, max_freeze: Duration) -> (Cluster, Cluster) {
+    let a = node("a@h", on).down_after(Duration::from_secs(2)).max_freeze(max_freeze);
+    let a = a.start().await.expect("it starts");
     let b = started("b@h", on).await;
     join(&b, &a).await;
     (a, b)
@@ -93,15 +89,12 @@ async fn blocked_member_looks_like_a_dead_host() {
     assert_eq!(gone(&a, "b@h").await, MemberState::Down);
 }
 
-/// The nodes probe once an hour, so only their lifelines can reveal the crash.
+/// No suspicion expires during the test, so only the lifelines can reveal the crash.
 #[tokio::test]
-async fn crash_is_known_to_all_without_probes() {
-    let mut detector = Detector::default();
-    detector.probe_period = NEVER;
-    detector.suspicion_timeout = NEVER;
+async fn crash_is_known_to_all_without_a_timeout() {
     let mut nodes = Vec::new();
     for n in 0..6 {
-        let builder = node(&format!("n{n}@h"), "127.0.0.1").detector(detector.clone());
+        let builder = node(&format!("n{n}@h"), "127.0.0.1");
         nodes.push(builder.start().await.expect("it starts"));
         if n > 0 {
             join(&nodes[n], &nodes[0]).await;

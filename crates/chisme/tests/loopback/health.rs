@@ -2,13 +2,13 @@
 
 use std::time::{Duration, Instant};
 
-use chisme::{Cluster, Detector};
+use chisme::Cluster;
 
 use super::{SOON, join, node, started, until};
 
 /// Starts a node with the default suspicion timeout, which also decides how long an answer of a member counts.
 async fn with_default_timeouts(name: &str) -> Cluster {
-    node(name, "127.0.0.1").detector(Detector::default()).start().await.expect("it starts")
+    node(name, "127.0.0.1").down_after(Duration::from_secs(4)).start().await.expect("it starts")
 }
 
 #[tokio::test]

@@ -15,7 +15,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use chisme::status::ContactResult;
-use chisme::{Builder, Cluster, ConnectError, Cookie, Detector};
+use chisme::{Builder, Cluster, ConnectError, Cookie};
 
 use self::ports::unused_addr;
 
@@ -29,7 +29,7 @@ pub(crate) fn cookie() -> Cookie {
 }
 
 /// A timeout that does not expire within a test.
-pub(crate) const NEVER: Duration = Duration::from_secs(3_600);
+pub(crate) const NEVER: Duration = Duration::from_secs(300);
 
 /// Returns the builder of a node on an unused port of `ip`.
 pub(crate) fn node(name: &str, ip: &str) -> Builder {
@@ -40,20 +40,14 @@ pub(crate) fn node(name: &str, ip: &str) -> Builder {
 /// machine cannot make it report a running member down. It still detects a crash, because the
 /// member's host refuses Pings.
 pub(crate) fn node_at(name: &str, addr: SocketAddr) -> Builder {
-    let mut detector = Detector::default();
-    detector.suspicion_timeout = NEVER;
-    Cluster::builder(name).cookie(cookie()).bind(addr).detector(detector)
+    Cluster::builder(name).cookie(cookie()).bind(addr).down_after(NEVER)
 }
 
 /// Starts a node that reports a silent member down within a second. On a busy machine, that can be any member.
 pub(crate) async fn impatient(name: &str) -> Cluster {
-    let mut detector = Detector::default();
-    detector.probe_period = Duration::from_millis(100);
-    detector.probe_timeout = Duration::from_millis(50);
-    detector.suspicion_timeout = Duration::from_millis(600);
-    // This host lives on when a member does not answer any more.
-    detector.busy_timeout = Duration::ZERO;
-    node(name, "127.0.0.1").detector(detector).start().await.expect("it starts")
+    let time = Duration::from_millis(800);
+    // This host still answers for a silent member, so both settings matter.
+    node(name, "127.0.0.1").down_after(time).max_freeze(time).start().await.expect("it starts")
 }
 
 /// Starts a node on a free port of 127.0.0.1.

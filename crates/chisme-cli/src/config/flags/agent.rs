@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use chisme::{Encryption, IpNet, NodeName, Preset};
+use chisme::{Encryption, IpNet, NodeName};
 use chisme_proto::ClusterName;
 use chisme_proto::VersionRange;
 use clap::{Arg, ArgAction, Args, ValueEnum};
@@ -124,9 +124,14 @@ pub(crate) struct AgentArgs {
     pub(crate) lifelines: bool,
 
     // Members
-    /// Failure detector preset: lan, fast, wan or local. Use the same preset on all nodes.
-    #[arg(long, value_name = "PRESET", default_value_t, help_heading = "Members")]
-    pub(crate) preset: Preset,
+    /// How soon a dead host is reported down, from 500ms to 5m. Shorter times tolerate shorter
+    /// pauses of a host, and cost more traffic. Use the same value on all nodes.
+    #[arg(long, value_name = "DURATION", value_parser = values::down_after, default_value = "4s", help_heading = "Members")]
+    pub(crate) down_after: Duration,
+    /// How long a process may be frozen while its host answers, from --down-after to 1h. [default:
+    /// 10s, or --down-after if that is longer]
+    #[arg(long, value_name = "DURATION", value_parser = values::max_freeze, help_heading = "Members")]
+    pub(crate) max_freeze: Option<Duration>,
     /// Maximum number of other members; further nodes are rejected. Use the same value on all
     /// nodes, larger than the cluster size. If other members admit more, the agent logs a warning
     /// and lists up to twice this number. [default: 65536]

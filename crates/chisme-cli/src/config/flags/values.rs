@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use chisme::seed::{ParseSeedError, Seed};
 use chisme::{IpNet, Record, RecordError, Service};
-use chisme_proto::VersionRange;
+use chisme_proto::{Detector, VersionRange};
 use chisme_terminal::UsageError;
 use chisme_terminal::parse_duration;
 
@@ -43,6 +43,18 @@ pub(super) fn peer(text: &str) -> Result<Seed, String> {
 
 pub(super) fn duration(text: &str) -> Result<Duration, String> {
     parse_duration(text).map_err(|_| "expected a duration, such as 72h or 30m".to_owned())
+}
+
+pub(super) fn down_after(text: &str) -> Result<Duration, String> {
+    match parse_duration(text) {
+        Ok(time) if Detector::new(time, None).is_ok() => Ok(time),
+        _ => Err("expected a duration from 500ms to 5m".to_owned()),
+    }
+}
+
+/// The range depends on `--down-after`, so `Settings::load` checks it.
+pub(super) fn max_freeze(text: &str) -> Result<Duration, String> {
+    parse_duration(text).map_err(|_| "expected a duration, such as 30s".to_owned())
 }
 
 /// Parses the lease time of a job.

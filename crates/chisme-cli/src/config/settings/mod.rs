@@ -82,6 +82,15 @@ impl Settings {
             let dns = sources.origin("dns");
             return Err(UsageError::new(format!("{http} and {dns} cannot have the same address")));
         }
+        if let Some(time) = args.max_freeze
+            && chisme_proto::Detector::new(args.down_after, Some(time)).is_err()
+        {
+            return Err(UsageError::new(format!(
+                "{}: \"{time:?}\" is out of range: expected a duration from {:?} (--down-after) to 1h",
+                sources.origin("max_freeze"),
+                args.down_after
+            )));
+        }
         let advertise = without_host_names(&args.advertise).map_err(|problem| {
             UsageError::new(format!("{}: {problem}", sources.origin("advertise")))
         })?;

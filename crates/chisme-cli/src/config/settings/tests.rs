@@ -3,7 +3,7 @@
 
 use std::io::Write;
 
-use chisme::Preset;
+use chisme_proto::Detector;
 
 use super::*;
 use crate::config::seed_setting::names;
@@ -40,7 +40,7 @@ fn name_alone_gives_defaults() {
     assert_eq!(settings.sources.origin("connect"), Origin::Default);
     assert!(settings.bind.is_empty() && settings.args.lifelines);
     assert_eq!(settings.args.encrypt, chisme::Encryption::Off);
-    assert_eq!(settings.args.preset, Preset::Lan);
+    assert_eq!(settings.args.down_after, Detector::DEFAULT_DOWN_AFTER);
 }
 
 #[test]
@@ -84,7 +84,9 @@ fn invalid_setting_is_quoted_with_origin() {
         ("--cluster", "a b", "' ' is not allowed"),
         ("--events", "xml", "expected json"),
         ("--connect", "no seed", "is not a seed"),
-        ("--preset", "quick", "local"),
+        ("--down-after", "499ms", "from 500ms to 5m"),
+        ("--down-after", "301s", "from 500ms to 5m"),
+        ("--max-freeze", "3s", "from 4s"),
         ("--lifelines", "no", "true or false"),
         ("--allow", "10.0.0.1", "such as 10.0.0.0/8"),
         ("--max-members", "0", "above 0"),

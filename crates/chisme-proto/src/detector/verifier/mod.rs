@@ -10,10 +10,12 @@
 //! | `ping` | the retransmission of foca's Ping |
 //! | `host_probe` | whether the host of a suspect is up |
 //! | `rtt` | round-trip times |
+//! | `latency` | the warning about a member that is too distant for the settings |
 //!
 //! This file keeps the verifications and their timer.
 
 mod host_probe;
+mod latency;
 mod ping;
 mod probing;
 mod retransmission;
@@ -29,10 +31,11 @@ use crate::types::{Id, Index, NameHash, Status};
 use crate::wire::ProbeAck;
 use crate::{Detector as Settings, DownCause, DownReason, MemberState, ProbeId, Usage};
 use host_probe::HostProbes;
+use latency::LatencyCheck;
 use ping::OpenPing;
 use retransmission::Retransmission;
 use rtt::{MemberRoundTrips, RoundTrips};
-use state::{Next, State, Verification};
+use state::{Next, Pace, State, Verification};
 
 pub(crate) use state::{Evidence, Lifeline};
 
@@ -73,6 +76,7 @@ pub(crate) struct Verifier {
     ping: Option<OpenPing>,
     round_trips: RoundTrips,
     pub(crate) member_rtts: MemberRoundTrips,
+    latency: LatencyCheck,
     host_probes: HostProbes,
     /// The last relay through which an answer came.
     last_relay: Option<Id>,
@@ -87,17 +91,19 @@ impl Verifier {
             due: BTreeSet::new(),
             active: 0,
             ping: None,
-            round_trips: RoundTrips::new(settings.probe_timeout),
+            round_trips: RoundTrips::new(settings),
             member_rtts: MemberRoundTrips::default(),
-            host_probes: HostProbes::new(),
+            latency: LatencyCheck::default(),
+            host_probes: HostProbes::new(settings),
             last_relay: None,
             last_extra_probe: None,
         }
     }
 
     /// `places` is the size of the member table.
-    pub(crate) fn usage(&self, places: usize) -> [Usage; 2] {
-        [Usage::new("verifications", self.verifications.len(), places), self.host_probes.usage()]
+    pub(crate) fn usage(&self, places: usize) -> [Usage; 3] {
+        let [probed, answered] = self.host_probes.usage();
+        [Usage::new("verifications", self.verifications.len(), places), probed, answered]
     }
 
     /// Handles evidence about a member.
@@ -144,6 +150,9 @@ impl Verifier {
         route: Route,
         cx: &mut Context<'_>,
     ) -> Option<Answer> {
+        if route == Route::Direct {
+            self.latency.probe_answered(id, ack.token, cx);
+        }
         if self.verifications.get(&id.index)?.probes.token != ack.token {
             return None;
         }
@@ -187,7 +196,8 @@ impl Verifier {
         let id = verification.id;
         if let State::Disconnected(_) = verification.state {
             // A firewall may refuse for a distant member, whose answers through relays take as long.
-            self.member_rtts.note_delay(&id, cx.run_time() - verification.probes.first_sent);
+            let delay = cx.run_time() - verification.probes.first_sent;
+            self.member_rtts.note_delay(&id, delay, self.round_trips.shortest);
         }
         self.handle(id, Evidence::ProbeRefused, cx);
     }
@@ -196,11 +206,13 @@ impl Verifier {
     pub(crate) fn host_answered(&mut self, probe: ProbeId, cx: &mut Context<'_>) -> Vec<Id> {
         let members = cx.members;
         let host = members.at(probe.index).and_then(|member| host_probe::host_of(member, cx));
+        let Some(host) = host else { return Vec::new() };
+        self.host_probes.note_answer(host, cx);
         let in_doubt: Vec<Id> = self.verifications.values().map(|known| known.id).collect();
         let mut frozen = Vec::new();
         for id in in_doubt {
             let Some(member) = members.exactly(&id) else { continue };
-            let is_on_host = host.is_some() && host_probe::host_of(member, cx) == host;
+            let is_on_host = host_probe::host_of(member, cx) == Some(host);
             if !is_on_host || host_probe::is_replaced(member, cx) {
                 continue;
             }
@@ -239,8 +251,8 @@ impl Verifier {
         {
             let Some(mut verification) = self.remove(index) else { break };
             let Some(member) = cx.members.exactly(&verification.id) else { continue };
-            if verification.state == State::Frozen && host_probe::is_replaced(member, cx) {
-                self.advance(&mut verification, member, Evidence::AddressTaken, cx);
+            if let Some(evidence) = self.host_probes.evidence(&verification, member, cx) {
+                self.advance(&mut verification, member, evidence, cx);
             }
             if self.deadline(&verification, cx).is_some_and(|deadline| deadline <= now) {
                 self.advance(&mut verification, member, Evidence::Timeout, cx);
@@ -270,6 +282,7 @@ impl Verifier {
     /// The member table has forgotten a member.
     pub(crate) fn forget(&mut self, index: Index) {
         self.member_rtts.forget(index);
+        self.latency.forget(index);
         self.remove(index);
     }
 
@@ -284,6 +297,13 @@ impl Verifier {
         verification.to_exceed = verification.to_exceed.max(member.status.incarnation_to_exceed());
         if let Evidence::Reported(incarnation, _) | Evidence::StaleReport(incarnation) = evidence {
             verification.to_exceed = verification.to_exceed.max(Some(incarnation));
+        }
+        match evidence {
+            Evidence::HostAnswered => {
+                verification.host_answer = self.host_probes.fresh_answer(member, cx)
+            }
+            Evidence::AddressTaken | Evidence::ProbeRefused => verification.host_answer = None,
+            _ => {}
         }
         let cause = match verification.state.next(evidence, cx) {
             Next::Stay => return,
@@ -380,11 +400,18 @@ impl Verifier {
     /// Learns from an answer how far away a member is.
     fn measure_round_trip(&mut self, id: Id, probes: &Retransmission, answer: Answer) {
         let Some(delay) = answer.delay else { return };
-        self.member_rtts.note_delay(&id, delay);
+        self.member_rtts.note_delay(&id, delay, self.round_trips.shortest);
         // If there were several copies, the answered one is unknown (Karn's rule).
         if probes.sent == 1 {
             self.round_trips.measured(delay);
             self.member_rtts.measured(&id, delay);
+            return;
+        }
+        // If the timeout is below the round trip, every probe has several copies. Without this
+        // sample, a round trip of 300 ms would triple the idle traffic for good.
+        let fastest = self.member_rtts.shortest_recent_delay();
+        if fastest > self.round_trips.timeout() {
+            self.round_trips.measured(fastest);
         }
     }
 
@@ -395,7 +422,13 @@ impl Verifier {
     }
 
     fn deadline(&self, verification: &Verification, cx: &Context<'_>) -> Option<RunTime> {
-        verification.deadline(self.answer_time(&verification.id, cx), self.load(), cx)
+        let slowest = self.member_rtts.longest_recent_delay() * 2;
+        let pace = Pace {
+            answer_time: self.answer_time(&verification.id, cx),
+            slowest_answer_time: slowest.min(cx.config.detector.probe_timeout),
+            load: self.load(),
+        };
+        verification.deadline(pace, cx)
     }
 
     /// Returns by which factor this node slows down, because it probes many members.
@@ -451,5 +484,13 @@ fn refuted(verification: &Verification, cx: &mut Context<'_>) {
 fn idle(id: Id, cx: &mut Context<'_>) -> Verification {
     let now = cx.run_time();
     let probes = Retransmission::new(cx);
-    Verification { id, state: State::Idle, started: now, since: now, to_exceed: None, probes }
+    Verification {
+        id,
+        state: State::Idle,
+        started: now,
+        since: now,
+        to_exceed: None,
+        host_answer: None,
+        probes,
+    }
 }

@@ -61,6 +61,9 @@ impl Verifier {
         let mut ping = self.ping.take_if(|ping| ping.to == id && ping.number == number)?;
         self.set_timer(cx);
         let answer = self.note_answer(&mut ping.copies, route, cx);
+        if let Some(delay) = answer.delay {
+            self.latency.check(id, delay, cx);
+        }
         self.measure_round_trip(id, &ping.copies, answer);
         Some(answer)
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::Verifier;
-use super::state::{Host, State, Verification};
+use super::state::{State, Verification};
 use crate::DownReason;
 use crate::context::{Context, Transmission};
 use crate::membership::Entry;
@@ -12,6 +12,10 @@ use crate::wire::{DetectorMessage, Probe};
 /// A kernel may close a lifeline a moment before it refuses datagrams. So the first probes follow each other closely.
 const QUICK_PROBE_INTERVAL: Duration = Duration::from_millis(5);
 const QUICK_PROBES: u32 = 3;
+
+/// The probe interval for a frozen process, and for a suspect that has long been silent. Like the
+/// length of a freeze, it does not depend on `down_after`.
+const SLOW_PROBE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How many probes confirm a report in each answer time.
 const CONFIRMING_PROBES: u32 = 3;
@@ -39,14 +43,15 @@ impl Verifier {
         let transmission = transmission(verification, target);
         let token = verification.probes.token;
         let message = DetectorMessage::Probe(Probe { token, to_exceed: verification.to_exceed });
+        if verification.probes.sent == 0 && verification.state != State::Waiting {
+            self.latency.probe_sent(verification.id, token, cx.run_time());
+        }
         verification.probes.send(verification.id, &message, transmission, cx);
         if uses_relays(verification, cx) {
             let count = self.relay_count(verification, cx);
             verification.probes.send_through_relays(target, &message, count, self.last_relay, cx);
         }
-        if may_be_frozen(verification) {
-            self.host_probes.probe(target, token, cx);
-        }
+        self.host_probes.probe(verification, target, cx);
     }
 
     /// Returns the time until the next probe.
@@ -57,16 +62,14 @@ impl Verifier {
             State::Idle | State::Waiting => {
                 let timeouts = 1 + cx.members.up() / WAITING_MEMBERS_PER_TIMEOUT;
                 let timeouts = u32::try_from(timeouts.min(MAX_WAITING_TIMEOUTS)).unwrap_or(1);
-                settings.suspicion_timeout * timeouts
+                settings.base_suspicion() * timeouts
             }
             State::Disconnected(_) if sent <= QUICK_PROBES => QUICK_PROBE_INTERVAL,
             State::Probing | State::Disconnected(_) | State::Contested => {
                 self.round_trips.wait_after(sent)
             }
             State::Refused(_) => self.answer_time(&verification.id, cx).min(settings.ask_period),
-            // The probes wait in the socket of a frozen process.
-            State::Frozen if !self.is_last_call(verification, cx) => settings.probe_timeout,
-            State::Suspecting(_) | State::Frozen => settings.ask_period * self.load(),
+            State::Suspecting(_) | State::Frozen => self.suspect_interval(verification, cx),
             State::Confirming(cause) if cause.reason == DownReason::ProcessExited => {
                 self.round_trips.wait_after(sent)
             }
@@ -77,6 +80,26 @@ impl Verifier {
                 self.round_trips.timeout().saturating_mul(2_u32.saturating_pow(sent))
             }
         }
+    }
+
+    /// A suspect is probed often at the start and the end of its suspicion, and rarely in between.
+    fn suspect_interval(&self, verification: &Verification, cx: &Context<'_>) -> Duration {
+        let settings = &cx.config.detector;
+        let now = cx.run_time();
+        let is_frozen = verification.state == State::Frozen;
+        let is_early = !is_frozen && now - verification.since < settings.base_suspicion() * 4;
+        if is_early || self.is_last_call(verification, cx) {
+            return settings.ask_period * self.load();
+        }
+        let mut interval = SLOW_PROBE_INTERVAL;
+        if !is_frozen {
+            interval *= self.load();
+        } else if verification.host_answer.is_some_and(|last| last.recheck + interval <= now) {
+            // The host is overdue. Retry often, so that packet loss is not taken for silence.
+            interval /= 4;
+        }
+        let Some(deadline) = self.deadline(verification, cx) else { return interval };
+        interval.min(deadline - (now + settings.probe_timeout))
     }
 
     fn relay_count(&self, verification: &Verification, cx: &Context<'_>) -> usize {
@@ -97,18 +120,6 @@ impl Verifier {
         }
         let soon = cx.run_time() + cx.config.detector.probe_timeout;
         self.deadline(verification, cx).is_some_and(|deadline| deadline <= soon)
-    }
-}
-
-/// Returns whether an answer of the host would change the state.
-fn may_be_frozen(verification: &Verification) -> bool {
-    match &verification.state {
-        State::Suspecting(host) => *host == Host::Silent,
-        // A member that is alive mostly answers the first probe.
-        State::Confirming(cause) => {
-            cause.reason == DownReason::NoResponse && verification.probes.sent > 1
-        }
-        _ => false,
     }
 }
 

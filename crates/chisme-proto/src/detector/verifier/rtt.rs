@@ -3,14 +3,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::Session;
 use crate::types::{Id, Index};
+use crate::{Detector, Session};
 
-/// No retransmission comes sooner than this: schedulers are not more exact.
-const MIN_RETRANSMISSION_TIMEOUT: Duration = Duration::from_millis(30);
-
-/// The longest wait between two probes to a member that is not suspected yet, after the first wait.
-pub(super) const MAX_RETRANSMISSION_BACKOFF: Duration = Duration::from_millis(125);
+/// How many recent answers show how distant the cluster's members can be.
+const RECENT_DELAYS: usize = 16;
 
 /// The smoothed round trip to the members that were probed, and how much it varies.
 #[derive(Clone, Copy, Debug)]
@@ -18,13 +15,20 @@ pub(crate) struct RoundTrips {
     /// None before the first measurement.
     smoothed: Option<Duration>,
     variation: Duration,
+    /// The bounds of the timeout.
+    pub(super) shortest: Duration,
     longest: Duration,
 }
 
 impl RoundTrips {
-    /// Returns an estimate without measurements. No timeout will be longer than `longest`.
-    pub(crate) const fn new(longest: Duration) -> Self {
-        Self { smoothed: None, variation: Duration::ZERO, longest }
+    /// Returns an estimate without measurements.
+    pub(crate) fn new(settings: &Detector) -> Self {
+        Self {
+            smoothed: None,
+            variation: Duration::ZERO,
+            shortest: settings.min_retransmission_timeout(),
+            longest: settings.probe_timeout,
+        }
     }
 
     pub(crate) fn measured(&mut self, sample: Duration) {
@@ -42,17 +46,18 @@ impl RoundTrips {
     /// the mean.
     pub(crate) fn timeout(&self) -> Duration {
         let Some(smoothed) = self.smoothed else { return self.longest / 4 };
-        (smoothed + self.variation * 4).max(MIN_RETRANSMISSION_TIMEOUT).min(self.longest)
+        (smoothed + self.variation * 4).max(self.shortest).min(self.longest)
     }
 
-    /// Returns how long to wait for an answer after so many probes: each time twice as long, up to [`MAX_RETRANSMISSION_BACKOFF`].
+    /// Returns how long to wait after so many copies of a probe. The wait doubles, up to a quarter
+    /// of the probe timeout.
     pub(crate) fn wait_after(&self, copies_sent: u32) -> Duration {
         let first = self.timeout();
         if copies_sent < 2 {
             return first;
         }
         let doubled = first * 2_u32.pow(copies_sent.min(5) - 1);
-        doubled.min(MAX_RETRANSMISSION_BACKOFF)
+        doubled.min(self.longest / 4)
     }
 }
 
@@ -69,6 +74,8 @@ pub(crate) struct MemberRoundTrips {
     /// How long the last probe of each member waited for its first response. Unlike a round trip, that is known after
     /// retransmissions, too: a member that is further away than the others always gets a second copy.
     delays: BTreeMap<Index, Duration>,
+    /// The latest delays of any members, newest first.
+    recent: [Duration; RECENT_DELAYS],
     /// The last measured member, until it is taken.
     last: Option<Id>,
 }
@@ -80,9 +87,11 @@ impl MemberRoundTrips {
         self.last = Some(*member);
     }
 
-    pub(super) fn note_delay(&mut self, member: &Id, delay: Duration) {
+    pub(super) fn note_delay(&mut self, member: &Id, delay: Duration, shortest_timeout: Duration) {
+        self.recent.rotate_right(1);
+        self.recent[0] = delay;
         // A delay within the shortest timeout changes no deadline, so most members need no entry.
-        if delay * 2 > MIN_RETRANSMISSION_TIMEOUT {
+        if delay * 2 > shortest_timeout {
             self.delays.insert(member.index, delay);
         } else {
             self.delays.remove(&member.index);
@@ -91,6 +100,14 @@ impl MemberRoundTrips {
 
     pub(super) fn last_delay(&self, member: &Id) -> Duration {
         self.delays.get(&member.index).copied().unwrap_or_default()
+    }
+
+    pub(super) fn shortest_recent_delay(&self) -> Duration {
+        self.recent.into_iter().min().unwrap_or_default()
+    }
+
+    pub(super) fn longest_recent_delay(&self) -> Duration {
+        self.recent.into_iter().max().unwrap_or_default()
     }
 
     /// Takes the member that was measured since the last call.
@@ -139,12 +156,12 @@ mod tests {
 
     #[test]
     fn timeout_follows_round_trips_within_bounds() {
-        let mut round_trips = RoundTrips::new(ms(500));
+        let mut round_trips = RoundTrips::new(&Detector::default());
         assert_eq!(round_trips.timeout(), ms(125));
         for _ in 0..50 {
             round_trips.measured(ms(1));
         }
-        assert_eq!(round_trips.timeout(), MIN_RETRANSMISSION_TIMEOUT);
+        assert_eq!(round_trips.timeout(), ms(30));
         for _ in 0..50 {
             round_trips.measured(ms(100));
         }

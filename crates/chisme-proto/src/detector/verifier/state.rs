@@ -1,6 +1,7 @@
 //! The states of a verification. [`State::next`] has all transitions, and [`Verification::deadline`] all times.
 //!
-//! Nothing else decides when a member is down. protocol.md has the same table, under "Failure detection".
+//! Other modules only supply evidence: `host_probe`, for example, decides when a host has fallen
+//! silent. protocol.md has the same table, under "Failure detection".
 
 use std::time::Duration;
 
@@ -9,9 +10,6 @@ use crate::context::Context;
 use crate::membership::RunTime;
 use crate::types::{Id, Incarnation};
 use crate::{DownCause, DownReason};
-
-/// A suspicion lasts at most so many suspicion timeouts, or the busy timeout if that is longer.
-const MAX_TIMEOUT_FACTOR: u32 = 4;
 
 /// An answer through a relay takes at most so many answer times.
 const RELAYED_ANSWER_TIMES: u32 = 3;
@@ -72,6 +70,8 @@ pub(crate) enum Evidence {
     /// Another member cannot reach it either, and asks this node to relay a probe.
     RelayRequested,
     HostAnswered,
+    /// The host has stopped answering, for longer than its kernel's rate limit explains.
+    HostFellSilent,
     /// Another member has its address by now, so its host answers for that one.
     AddressTaken,
     /// The page of another member has it down in this incarnation. That may be as old as a partition.
@@ -108,7 +108,29 @@ pub(super) struct Verification {
     pub(super) since: RunTime,
     /// The incarnation in which the member is suspect or down. The probes tell it so.
     pub(super) to_exceed: Option<Incarnation>,
+    pub(super) host_answer: Option<HostAnswer>,
     pub(super) probes: Retransmission,
+}
+
+/// The last answer of a suspect's host.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct HostAnswer {
+    pub(super) at: RunTime,
+    /// Until when the answer also counts for new suspicions.
+    pub(super) fresh_until: RunTime,
+    /// When the host of a frozen member is probed again.
+    pub(super) recheck: RunTime,
+}
+
+/// The measurements on which deadlines depend.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Pace {
+    /// The time in which this member usually answers.
+    pub(super) answer_time: Duration,
+    /// The same for the most distant member that this node has recently probed.
+    pub(super) slowest_answer_time: Duration,
+    /// 1, or more if this node probes many members.
+    pub(super) load: u32,
 }
 
 impl State {
@@ -116,8 +138,8 @@ impl State {
     pub(super) fn next(&self, evidence: Evidence, cx: &Context<'_>) -> Next {
         use DownReason::{NoResponse, ProcessExited};
         use Evidence::{
-            AddressTaken, Due, HostAnswered, LifelineEnded, PingFailed, ProbeRefused,
-            RelayRequested, Reported, SignOfLife, StaleReport, Suspected, Timeout,
+            AddressTaken, Due, HostAnswered, HostFellSilent, LifelineEnded, PingFailed,
+            ProbeRefused, RelayRequested, Reported, SignOfLife, StaleReport, Suspected, Timeout,
         };
         use State::{
             Confirming, Contested, Disconnected, Frozen, Idle, Probing, Refused, Returning,
@@ -150,7 +172,7 @@ impl State {
             // A process freezes.
             (Suspecting(Host::Silent), HostAnswered) => Frozen,
             (Suspecting(Host::Silent) | Frozen, ProbeRefused) => Suspecting(Host::Refuses),
-            (Frozen, AddressTaken) => Suspecting(Host::Silent),
+            (Frozen, AddressTaken | HostFellSilent) => Suspecting(Host::Silent),
             (Frozen, Timeout) => return Next::Detected(DownReason::Frozen),
 
             // The reporter cannot reach the host. Otherwise one broken link would cut a freeze short for all members.
@@ -202,14 +224,8 @@ impl Verification {
     }
 
     /// Returns when the state ends without an answer. Idle and Waiting have no deadline.
-    ///
-    /// `answer_time` is the time in which this member usually answers. `load` is 1, or more if this node probes many members.
-    pub(super) fn deadline(
-        &self,
-        answer_time: Duration,
-        load: u32,
-        cx: &Context<'_>,
-    ) -> Option<RunTime> {
+    pub(super) fn deadline(&self, pace: Pace, cx: &Context<'_>) -> Option<RunTime> {
+        let Pace { answer_time, slowest_answer_time, load } = pace;
         let settings = &cx.config.detector;
         let deadline = match &self.state {
             State::Idle | State::Waiting => return None,
@@ -219,10 +235,13 @@ impl Verification {
             State::Refused(_) => {
                 self.since + settings.probe_timeout.min(answer_time * RELAYED_ANSWER_TIMES)
             }
-            State::Suspecting(_) => self.end_of_suspicion(settings.suspicion_timeout, cx),
-            State::Frozen => {
-                self.end_of_suspicion(settings.busy_timeout.max(settings.suspicion_timeout), cx)
+            State::Suspecting(_) => {
+                let end = self.end_of_suspicion(settings.suspicion_timeout, cx);
+                let Some(answer) = self.host_answer else { return Some(end) };
+                // The host of a frozen process may pause for as long as any other host.
+                end.max(answer.at + settings.down_after()).min(self.end_of_freeze(cx))
             }
+            State::Frozen => self.end_of_freeze(cx),
             // After a real exit, a refusal ends this much sooner.
             State::Confirming(cause) if cause.reason == DownReason::ProcessExited => {
                 self.since + settings.probe_timeout
@@ -230,15 +249,21 @@ impl Verification {
             State::Confirming(_) if self.since - self.started >= settings.probe_period => {
                 self.since + answer_time * load
             }
-            // This node may never have probed a member of another group. The preset says how distant that may be.
+            // This node may never have probed the member, so it allows for a distant one
+            // (`heal-with-distant-members`).
             State::Confirming(_) => {
-                self.since
-                    + settings.ask_period.max(answer_time * load * UNEXPECTED_REPORT_ANSWER_TIMES)
+                let expected = answer_time * load * UNEXPECTED_REPORT_ANSWER_TIMES;
+                self.since + expected.max(slowest_answer_time).max(settings.ask_period)
             }
-            // A member that answers more slowly would fail its next probe, and flap (`bloated-link`).
-            State::Returning => self.since + settings.probe_period,
+            // A member that answers more slowly would flap (`bloated-link`).
+            State::Returning => self.since + settings.max_round_trip(),
         };
         Some(deadline)
+    }
+
+    fn end_of_freeze(&self, cx: &Context<'_>) -> RunTime {
+        let settings = &cx.config.detector;
+        self.end_of_suspicion(settings.busy_timeout.max(settings.suspicion_timeout), cx)
     }
 
     /// A suspicion lasts `timeout`, and longer if the fault may be on this node's side or the member is slow.
@@ -256,7 +281,7 @@ impl Verification {
         {
             start = start.max(deaf);
         }
-        let longest = timeout.max(cx.config.detector.suspicion_timeout * MAX_TIMEOUT_FACTOR);
+        let longest = timeout.max(cx.config.detector.longest_suspicion());
         // Without the lateness, members that read 1.9 s late declare each other down.
         (start + timeout + health.lateness()).min(self.since + longest)
     }

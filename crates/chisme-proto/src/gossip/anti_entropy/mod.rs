@@ -16,7 +16,7 @@ use crate::membership::{Entry, Peer, StatusChange};
 use crate::types::{BucketBits, Id, Index, NameHash};
 use crate::wire::envelope::MIN_DATAGRAM;
 use crate::wire::{Body, SyncBody, SyncPage};
-use crate::{Instant, Usage};
+use crate::{DownReason, Instant, Usage};
 use pages::{MAX_POSTPONED, PageRequest, Postponed};
 
 /// How long a node waits between two rounds while they bring something; it doubles while they do not.
@@ -110,9 +110,31 @@ impl AntiEntropy {
     }
 
     pub(crate) fn on_change(&mut self, change: &StatusChange, cx: &mut Context<'_>) {
-        if change.changes_who_is_up {
+        if !change.changes_who_is_up {
+            return;
+        }
+        if self.broadcast_suffices(change, cx) {
+            self.note_change(cx.now);
+        } else {
             self.view_changed(cx);
         }
+    }
+
+    /// Returns whether a change is a single crash on a reliable network. Quick rounds would then
+    /// cost a cluster of 128 about 700 datagrams, and find nothing. The digests of probes still
+    /// reveal a node that has missed the broadcast.
+    fn broadcast_suffices(&self, change: &StatusChange, cx: &Context<'_>) -> bool {
+        // Several changes at once can leave gaps in the broadcast.
+        if cx.now - self.changed_at < SETTLE_TIME {
+            return false;
+        }
+        // A recent probe may have been lost. At 30 % loss, quick rounds bring the 90th percentile
+        // of the detection time from 2.9 s to 1.9 s.
+        if cx.local.health.longest_delay() >= cx.config.detector.min_retransmission_timeout() {
+            return false;
+        }
+        let cause = cx.members.exactly(&change.id).and_then(|entry| cx.members.cause(entry));
+        cause.is_some_and(|cause| cause.reason == DownReason::ProcessExited)
     }
 
     /// The set of members that are up has changed, or this node has another session. The node compares soon,

@@ -178,7 +178,7 @@ fn contested(page: &SyncPage, cx: &mut Context<'_>) -> Vec<SyncRow> {
         }
         cx.act(Action::CheckReturn(entry.id()));
         if entry.endpoints().are_usable() {
-            let update = cx.members.update_about(entry);
+            let update = cx.members.update_about(entry, cx.now);
             downs.push(SyncRow { update, progress: Progress::default() });
         }
     }
@@ -247,7 +247,7 @@ fn own_row(
     if !cx.local.endpoints.are_usable() {
         return None;
     }
-    let update = cx.local.update();
+    let update = cx.local.update(cx.now);
     Some(SyncRow { update, progress: cx.local.progress })
 }
 
@@ -283,12 +283,16 @@ fn row_to_spread(entry: &Entry, cx: &Context<'_>) -> Option<SyncRow> {
     }
     match entry.state() {
         MemberState::Down => None,
-        MemberState::Left => {
-            Some(SyncRow { update: cx.members.update_about(entry), progress: Progress::default() })
-        }
+        MemberState::Left => Some(SyncRow {
+            update: cx.members.update_about(entry, cx.now),
+            progress: Progress::default(),
+        }),
         MemberState::Alive | MemberState::Suspect => {
             let alive = Status::new(MemberState::Alive, entry.status.incarnation);
-            Some(SyncRow { update: entry.update_with(alive), progress: cx.members.progress(entry) })
+            Some(SyncRow {
+                update: entry.update_with(alive, cx.now),
+                progress: cx.members.progress(entry),
+            })
         }
     }
 }

@@ -93,16 +93,18 @@ impl Broadcast {
             return;
         }
         let Some(member) = cx.members.exactly(&change.id) else { return };
-        self.pending.add(member, cx.members);
-        let pause =
-            if change.status.is_up() { self.pause } else { self.pause.min(MAX_DEPARTURE_DELAY) };
+        self.pending.add(member, cx);
+        let mut pause = self.pause;
+        if !change.status.is_up() {
+            pause = pause.min(cx.config.detector.scaled(MAX_DEPARTURE_DELAY));
+        }
         self.forward_after(pause, cx);
     }
 
     /// Broadcasts the present status and endpoints of a member.
     pub(crate) fn spread_member(&mut self, member: &Id, cx: &mut Context<'_>) {
         let Some(member) = cx.members.exactly(member) else { return };
-        self.pending.add(member, cx.members);
+        self.pending.add(member, cx);
         self.forward_after(self.pause, cx);
     }
 
@@ -133,9 +135,9 @@ impl Broadcast {
             return;
         }
         let receivers = self.start_forwarding(cx);
-        let mut updates = self.pending.take(cx.members);
+        let mut updates = self.pending.take(cx);
         if std::mem::take(&mut self.has_own_update) && cx.local.endpoints.are_usable() {
-            updates.insert(0, cx.local.update());
+            updates.insert(0, cx.local.update(cx.now));
         }
         for list in pack(&updates, cx.local.room()).take(SEND_BUDGET.burst as usize) {
             // Updates use up the budget, and do not wait for it.

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use crate::MemberState;
-use crate::membership::{Entry, Members};
+use crate::context::Context;
+use crate::membership::Entry;
 use crate::types::Index;
 use crate::wire::Update;
 
@@ -25,22 +26,22 @@ impl PendingUpdates {
     }
 
     /// Notes that the status of a member has changed.
-    pub(super) fn add(&mut self, member: &Entry, members: &Members) {
+    pub(super) fn add(&mut self, member: &Entry, cx: &Context<'_>) {
         if member.state() == MemberState::Left && self.leaves.len() < MAX_LEAVES {
-            self.leaves.push(members.update_about(member));
+            self.leaves.push(cx.members.update_about(member, cx.now));
         } else {
             self.changed.insert(member.id().index);
         }
     }
 
     /// Takes all changes as updates, the leaves first.
-    pub(super) fn take(&mut self, members: &Members) -> Vec<Update> {
+    pub(super) fn take(&mut self, cx: &Context<'_>) -> Vec<Update> {
         let mut updates = std::mem::take(&mut self.leaves);
         updates.reserve(self.changed.len());
         for index in std::mem::take(&mut self.changed) {
             // It may have been forgotten since.
-            if let Some(member) = members.at(index) {
-                updates.push(members.update_about(member));
+            if let Some(member) = cx.members.at(index) {
+                updates.push(cx.members.update_about(member, cx.now));
             }
         }
         updates

@@ -73,7 +73,7 @@ pub(super) fn sender() -> Sender {
 fn large_sender() -> Sender {
     let mut endpoints = Endpoints::one(addr("10.0.0.7:250"));
     endpoints.set(addr("[2001:db8::7]:4747"));
-    let flags = Flags { has_record: true, accepts_lifelines: true };
+    let flags = Flags { has_record: true, accepts_lifelines: true, ..Flags::default() };
     Sender { name: name("n1@host.example.com"), endpoints, incarnation: 251, flags }
 }
 
@@ -206,11 +206,15 @@ fn further_addresses() {
 fn sender_flags() {
     let has_record = Flags { has_record: true, ..Flags::default() };
     let listens = Flags { accepts_lifelines: true, ..Flags::default() };
-    for (name, flags) in [("flags: has record", has_record), ("flags: accepts lifelines", listens)]
-    {
+    let established = Flags { is_established: true, ..Flags::default() };
+    for (name, flags) in [
+        ("flags: has record", has_record),
+        ("flags: accepts lifelines", listens),
+        ("flags: established", established),
+    ] {
         check_body(name, &Sender { flags, ..sender() }, &Body::LeavingAck);
     }
-    assert_eq!(Flags::from_u8(0xfd), has_record, "unknown flags are ignored");
+    assert_eq!(Flags::from_u8(0xf9), has_record, "unknown flags are ignored");
 }
 
 #[test]

@@ -31,6 +31,16 @@ fn graceful_restarts_cause_no_missed() {
 }
 
 #[test]
+fn newcomer_with_a_slow_clock_causes_no_missed() {
+    let mut cluster = settled(6, 1);
+    let since = cluster.now();
+    cluster.setup("new").clock_offset = -600;
+    cluster.start("new");
+    cluster.expect_complete_within(secs(5));
+    assert_eq!(read_since(&cluster, "n3", since), [""; 0]);
+}
+
+#[test]
 fn join_causes_at_most_two_missed() {
     for seed in few_seeds(2, 10) {
         let mut cluster = settled(64, seed);
@@ -118,6 +128,7 @@ fn reader_that_joined_during_a_partition_gets_missed() {
         let mut cluster = settled(6, seed);
         cluster.partition(&["n0", "n2", "n4"]);
         cluster.run_for(secs(8));
+        cluster.setup("n5").clock_offset = [0, -600, 600][seed as usize % 3];
         cluster.restart("n5");
         cluster.run_for(secs(8));
         let since = cluster.now();

@@ -7,5 +7,6 @@ mod flapping;
 mod freeze;
 mod killed_process;
 mod packet_loss;
+mod settings;
 mod slow_receiver;
 mod third_party_suspicion;

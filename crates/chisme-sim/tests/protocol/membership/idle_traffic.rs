@@ -70,3 +70,17 @@ fn idle_traffic_within_300_bytes_per_second() {
         assert!(rate <= 300, "{rate} bytes of IP a second and node");
     }
 }
+
+#[test]
+fn crash_among_128_nodes_costs_at_most_1000_datagrams() {
+    let mut cluster = Simulation::builder().nodes(128).rng_seed(1).acquainted();
+    cluster.run_for(secs(10));
+    let start = cluster.datagrams_sent();
+    cluster.run_for(secs(4));
+    let at_crash = cluster.datagrams_sent();
+    cluster.kill("n5");
+    cluster.run_for(secs(4));
+    cluster.assert_complete();
+    let extra = (cluster.datagrams_sent() - at_crash) - (at_crash - start);
+    assert!(extra <= 1_000, "{extra} datagrams more than at rest");
+}

@@ -406,3 +406,26 @@ fn partition_of_a_minute_is_whole_in_a_second() {
         cluster.expect_complete_within(secs(1));
     }
 }
+
+/// Only `n1` and `n2` know of each other: the newcomers on both sides never saw them go down.
+#[test]
+fn sides_merge_despite_dead_members_and_newcomers() {
+    for seed in few_seeds(2, 8) {
+        let mut cluster = Simulation::builder().nodes(42).rng_seed(seed).formed();
+        for n in (3..42).chain([0]) {
+            cluster.crash(&format!("n{n}"));
+        }
+        let newcomers = [("a1", "n1"), ("a2", "n1"), ("b1", "n2"), ("b2", "n2")];
+        for (label, contact) in newcomers {
+            cluster.setup(label).seeds = Some(vec![contact.to_owned()]);
+        }
+        cluster.partition(&["n1", "a1", "a2"]);
+        cluster.run_for(secs(60));
+        for (label, _) in newcomers {
+            cluster.start(label);
+        }
+        cluster.run_for(secs(35 * 60 + seed * 7));
+        cluster.heal();
+        cluster.expect_complete_within(secs(60));
+    }
+}

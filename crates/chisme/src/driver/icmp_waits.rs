@@ -1,0 +1,88 @@
+//! The tasks that wait for an ICMP error after a probe. Each holds a socket.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+
+use chisme_proto::Input;
+use tokio::task::{AbortHandle, JoinSet};
+
+/// Waits for the answers to up to `LIMIT` probes.
+///
+/// At the limit, a new probe cancels an older wait. Otherwise the probes of dead hosts would take
+/// all sockets, and a frozen process elsewhere would be reported down.
+#[derive(Default)]
+pub(super) struct IcmpWaits<const LIMIT: usize> {
+    tasks: JoinSet<Option<Input<'static>>>,
+    /// Oldest first.
+    pending: Vec<(SocketAddr, AbortHandle)>,
+}
+
+impl<const LIMIT: usize> IcmpWaits<LIMIT> {
+    /// Returns false during a burst, because cancelled tasks keep their sockets until they run.
+    pub(super) fn has_room(&self) -> bool {
+        self.tasks.len() < 2 * LIMIT
+    }
+
+    /// Yields `input` from [`next`](Self::next) if `is_answered` resolves to true.
+    pub(super) fn spawn(
+        &mut self,
+        to: SocketAddr,
+        is_answered: impl Future<Output = bool> + Send + 'static,
+        input: Input<'static>,
+    ) {
+        self.pending.retain(|(_, task)| !task.is_finished());
+        if self.pending.len() == LIMIT {
+            // The first wait for each address stays, so that a distant host has time to answer.
+            let (_, task) = self.pending.remove(self.oldest_repetition().unwrap_or(0));
+            task.abort();
+        }
+        let task = self.tasks.spawn(async move { is_answered.await.then_some(input) });
+        self.pending.push((to, task));
+    }
+
+    fn oldest_repetition(&self) -> Option<usize> {
+        let mut seen = BTreeSet::new();
+        self.pending.iter().position(|(to, _)| !seen.insert(to))
+    }
+
+    /// Waits for the next answer. Returns `None` if no probe is pending. Cancel safe.
+    pub(super) async fn next(&mut self) -> Option<Input<'static>> {
+        while let Some(result) = self.tasks.join_next().await {
+            if let Ok(Some(input)) = result {
+                return Some(input);
+            }
+        }
+        self.pending.clear();
+        None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::pending;
+    use std::time::Duration;
+
+    use tokio::time::{sleep, timeout};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn probes_of_a_dead_host_do_not_crowd_out_a_distant_answer() {
+        let [dead, distant] = [1, 2].map(|n| SocketAddr::from(([192, 0, 2, n], 4747)));
+        let mut waits = IcmpWaits::<4>::default();
+        let mut answers = 0;
+        for round in 0..100 {
+            assert!(waits.has_room());
+            waits.spawn(dead, pending(), Input::Timeout);
+            if round == 20 {
+                let answer = async {
+                    sleep(Duration::from_millis(500)).await;
+                    true
+                };
+                waits.spawn(distant, answer, Input::Timeout);
+            }
+            answers += usize::from(timeout(Duration::from_millis(10), waits.next()).await.is_ok());
+        }
+        assert_eq!(answers, 1);
+    }
+}

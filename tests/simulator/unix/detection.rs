@@ -1,0 +1,120 @@
+//! The playground shows how soon failures are detected, and what the settings cost.
+
+use std::process::Command;
+
+use serde_json::json;
+use tempfile::TempDir;
+
+use super::page::{Playground, saved};
+use crate::harness::browser::Browser;
+use crate::harness::wait::{until, until_some};
+
+const CONTROLS: &str = "['down-after', 'max-freeze'] \
+     .map(id => document.getElementById(id).selectedOptions[0]?.text).join()";
+
+/// Waits until the first card has a number with this label, and returns the number.
+#[track_caller]
+fn figure(all: &mut Playground, label: &str) -> f64 {
+    let script = format!(
+        "parseFloat([...document.querySelectorAll('#runs dt')] \
+         .find(one => one.innerText.startsWith({label:?}))?.nextSibling.innerText.replace(',', ''))"
+    );
+    until_some(label, || all.page.ask(&script).as_f64())
+}
+
+fn seek(all: &mut Playground, seconds: f64) {
+    all.set("scrub", &(seconds * 1e6).to_string());
+    until("the page shows that moment", || (all.time() - seconds).abs() < 0.001);
+}
+
+#[test]
+fn views_are_wrong_until_a_partition_or_its_end_is_detected() {
+    let half = [0, 1, 2, 3, 4, 5];
+    let faults = json!([{ "at": 1_000_000, "lasts": 19_000_000, "kind": "cut", "nodes": half }]);
+    let Some(mut all) = Playground::open_at_25_seconds(&faults) else { return };
+    let took = figure(&mut all, "Partition detected");
+    for (time, text) in [
+        (1.0, "72 views are incorrect"),
+        (took + 0.998, "views are incorrect"),
+        (took + 1.002, "All views are correct"),
+        (20.0, "72 views are incorrect"),
+        (25.0, "All views are correct"),
+    ] {
+        seek(&mut all, time);
+        all.page.expect(text);
+    }
+    all.finish();
+}
+
+#[test]
+fn overlapping_one_way_cuts_are_partitions() {
+    let faults = json!([
+        { "at": 1_000_000, "kind": "inbound", "nodes": [1] },
+        { "at": 2_000_000, "kind": "outbound", "nodes": [2] },
+    ]);
+    let Some(mut all) = Playground::open_at_25_seconds(&faults) else { return };
+    figure(&mut all, "Partition detected");
+    all.page.expect("All views are correct");
+    seek(&mut all, 2.0);
+    all.page.expect("42 views are incorrect");
+    all.finish();
+}
+
+#[test]
+fn bridge_is_no_partition_until_its_relay_dies() {
+    let bridge = "fault=[{ at = '1s', cut = { bridge = 'node[0]' } }]";
+    let Some(mut all) = Playground::open(&[bridge]) else { return };
+    until("the cut has begun", || all.time() > 2.0);
+    seek(&mut all, 1.5);
+    all.page.expect("All views are correct");
+    all.press("n0");
+    all.press("Kill");
+    all.press("Play");
+    figure(&mut all, "Partition detected");
+    all.finish();
+}
+
+#[test]
+fn shorter_down_after_detects_a_paused_host_sooner_with_more_traffic() {
+    let faults = json!([
+        { "at": 1_000_000, "kind": "freeze", "nodes": [2] },
+        { "at": 16_000_000, "kind": "pause", "nodes": [1] },
+    ]);
+    let Some(mut all) = Playground::open_at_25_seconds(&faults) else { return };
+    assert!(figure(&mut all, "Host pause detected") > 3.0);
+    assert_eq!(all.page.ask(CONTROLS), "4 s,10 s");
+    let traffic = figure(&mut all, "Traffic");
+    all.set("down-after", "500000");
+    until("the pause is replayed", || figure(&mut all, "Host pause detected") < 1.0);
+    assert!(figure(&mut all, "Traffic") > 2.0 * traffic);
+    seek(&mut all, 15.0);
+    assert!(figure(&mut all, "Freeze detected") > 9.0);
+    all.set("max-freeze", "2000000");
+    until("the freeze is replayed", || figure(&mut all, "Freeze detected") < 4.0);
+    all.finish();
+}
+
+#[test]
+fn settings_stay_valid_and_survive_sharing() {
+    let own = ["config.down_after='1500ms'", "config.max_freeze='3s'"];
+    let Some(mut all) = Playground::open(&own) else { return };
+    assert_eq!(all.page.ask(CONTROLS), "1.5 s,3 s");
+    all.page.ask("document.querySelector('#detectors [value=down-30s]').click()");
+    until("there are two cards", || all.is("document.querySelectorAll('.run').length === 2"));
+    all.set("down-after", "4000000");
+    assert_eq!(all.page.ask(CONTROLS), "4 s,4 s");
+
+    let files = TempDir::new().expect("made");
+    all.page.save_files_in(files.path());
+    all.press("Save as scenario");
+    let scenario = saved(&files.path().join("playground.toml"));
+    for text in [r#"down_after = "4000ms""#, r#"max_freeze = "4000ms""#, r#"max_freeze="30000ms""#]
+    {
+        assert!(scenario.contains(text), "{scenario}");
+    }
+    let link = all.page.ask("location.href");
+    all.page = Browser::open(Command::new("sh"), link.as_str().expect("text")).expect("installed");
+    all.page.expect("All views are correct");
+    assert_eq!(all.page.ask(CONTROLS), "4 s,4 s");
+    all.finish();
+}
