@@ -1,8 +1,8 @@
 //! Reconnects to members that are down, which heals partitions.
 //!
-//! If a member answers the handshake, the verifier probes it, and it refutes the Down with a higher incarnation. So two
-//! halves of a partition become one cluster again. The longer a member is missing, the less often it is dialled
-//! at random.
+//! If a member answers the handshake, the verifier probes it, and it refutes the Down with a higher
+//! incarnation. So two halves of a partition become one cluster again. The longer a member is
+//! missing, the less often it is dialled at random.
 //!
 //! As in the probe schedule, random choice makes the usual case fast, and a [`Sweep`] in ring order
 //! bounds the worst case.

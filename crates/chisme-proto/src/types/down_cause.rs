@@ -15,8 +15,8 @@ numbered! {
         /// The host of the member is up, and reports that no process listens on the member's port. A firewall that rejects all
         /// traffic looks the same.
         ProcessExited = 1 "process_exited",
-        /// The host of the member answered, but the process stayed silent for longer than `max_freeze`. A firewall that drops
-        /// only the port of the member looks the same.
+        /// The host of the member answered, but the process stayed silent for longer than
+        /// `max_freeze`. A firewall that drops only the port of the member looks the same.
         Frozen = 2 "frozen",
         /// A newer process has joined under the member's name, and the old process no longer answers.
         Restarted = 3 "restarted",

@@ -378,7 +378,7 @@ impl Verifier {
         }
     }
 
-    /// Notes the time of the first answer to a probe, and the relay that has worked.
+    /// Records when a probe was answered, and which relay has worked.
     fn note_answer(
         &mut self,
         probes: &mut Retransmission,
@@ -388,12 +388,12 @@ impl Verifier {
         let mut answer = Answer { delay: None };
         match route {
             Route::Relay(relay) => self.last_relay = Some(relay),
-            Route::Direct if probes.first_answer.is_none() => {
+            Route::Direct if probes.last_answer.is_none() => {
                 answer.delay = Some(cx.run_time() - probes.first_sent)
             }
             Route::Direct => {}
         }
-        probes.first_answer.get_or_insert(cx.run_time());
+        probes.last_answer = Some(cx.run_time());
         answer
     }
 

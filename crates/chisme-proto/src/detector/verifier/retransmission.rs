@@ -19,7 +19,7 @@ pub(super) struct Retransmission {
     pub(super) sent: u32,
     /// When the next copy is due.
     pub(super) due: RunTime,
-    pub(super) first_answer: Option<RunTime>,
+    pub(super) last_answer: Option<RunTime>,
     /// The next relays precede this name hash. None until relays are asked.
     last_relay: Option<NameHash>,
 }
@@ -28,7 +28,7 @@ impl Retransmission {
     pub(super) fn new(cx: &mut Context<'_>) -> Self {
         let now = cx.run_time();
         let token = ProbeToken(cx.rng.random());
-        Self { token, first_sent: now, sent: 0, due: now, first_answer: None, last_relay: None }
+        Self { token, first_sent: now, sent: 0, due: now, last_answer: None, last_relay: None }
     }
 
     /// Returns how to send a copy whose refusal would be evidence.

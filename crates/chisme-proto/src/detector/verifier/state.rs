@@ -272,7 +272,7 @@ impl Verification {
         let mut start = self.since;
         // The member has answered a probe from before the suspicion, so its refutation is late as well. Without this, members
         // that read 2.4 s late are down.
-        if let Some(answered) = self.probes.first_answer {
+        if let Some(answered) = self.probes.last_answer {
             start = start.max(answered);
         }
         // A deaf node would declare all others down. With a single peer, it cannot tell who is cut off.

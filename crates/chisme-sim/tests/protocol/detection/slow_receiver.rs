@@ -48,8 +48,8 @@ fn slow_readers_cause_no_down() {
     assert_no_down("first(6)", r#"{ min = "500ms", max = "2500ms" }"#, 0.05, 4);
 }
 
-// The probe fails after one second, and the suspicion ends 2.25 s later. The suspect reads the
-// suspicion 0.15 s after its end, and the last copy of the probe 0.85 s before it.
+// The probe fails after one second, and the suspicion ends 2.1 s later. The suspect reads the
+// suspicion 0.3 s after its end, and the last copy of the probe 0.7 s before it.
 #[test]
 fn late_ack_leaves_time_to_refute() {
     assert_no_down("first(1)", r#""2400ms""#, 0.0, 4);
