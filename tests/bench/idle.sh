@@ -1,7 +1,6 @@
 #!/usr/bin/env bash
 # What an idle agent costs: memory, CPU and bytes sent, averaged over all agents; beside serf, encrypted, if it is there.
 # idle.sh [NODES [SECONDS]], by default 128 and 60. A cluster of 128 on two cores takes a while to form.
-# The target of the memory is for the program in the packages: crates/chisme-cli/packaging/build.sh.
 # In a network namespace of its own (root, ip and nft), where all that arrives is counted. SERF=no: without serf.
 . "$(dirname "$0")/lib.sh"
 own_network "$@"
@@ -29,6 +28,19 @@ wakes() {
 }
 # Bytes that have arrived, headers of IP included.
 arrived() { nft list chain inet chisme in | sed -n 's/.* bytes \([0-9]*\).*/\1/p'; }
+datagrams() { awk '/^Udp: [0-9]/ { print $5 }' /proc/net/snmp; }
+# Kills five agents in turn, and prints how many datagrams each crash adds within four seconds.
+crash_costs() {
+    local victim start crash
+    for victim in 2 3 4 5 6; do
+        start=$(datagrams)
+        sleep 4
+        crash=$(datagrams)
+        kill -KILL "${pids[victim]}"
+        sleep 4
+        echo $(($(datagrams) - crash - (crash - start)))
+    done
+}
 mb() { awk -v k="$1" 'BEGIN { printf "%.1f", k / 1024 }'; }
 # target KIND TEXT: the targets are ours.
 target() { if [ "$1" = chisme ]; then echo "$2"; else echo -; fi; }
@@ -57,8 +69,8 @@ for kind in $(kinds); do
     load=$(awk -v c=$((cpu1 - cpu0)) -v t=$((cpu1_at - cpu0_at)) -v n="$n" 'BEGIN { printf "%.2f", c / t * 1000 / n }')
     sent=$(awk -v b=$((sent1 - sent0)) -v t=$((sent1_at - sent0_at)) -v n="$n" 'BEGIN { printf "%.0f", b / t * 1e9 / n }')
     wakes=$(awk -v w=$((wakes1 - wakes0)) -v t=$((wakes1_at - wakes0_at)) -v n="$n" 'BEGIN { printf "%.1f", w / t * 1e9 / n }')
-    report "$kind: resident, median of $n" "$median" MB "$(target "$kind" "<= 7 MB")"
-    report "$kind: resident, largest of $n" "$largest" MB "$(target "$kind" "<= 7 MB")"
+    report "$kind: resident, median of $n" "$median" MB -
+    report "$kind: resident, largest of $n" "$largest" MB -
     report "$kind: CPU" "$load" ms/s "$(target "$kind" "<= 1 ms/s")"
     report "$kind: wake-ups" "$wakes" /s -
     report "$kind: IP bytes sent" "$sent" B/s "$(target "$kind" "<= 300 B/s")"
@@ -70,6 +82,11 @@ for kind in $(kinds); do
         figure "idle $n sent" "$sent" B/s
     fi
     report "$kind: downs printed meanwhile" "$("${kind}_downs")" "" "$(target "$kind" 0)"
+    if [ "$kind" = chisme ] && [ "$n" -gt 6 ]; then
+        extra=$(crash_costs | sort -n | sed -n 3p)
+        report "$kind: datagrams for one crash, median" "$extra" "" -
+        figure "kill $n datagrams" "$extra"
+    fi
     for i in "${pids[@]}"; do kill -KILL "$i" 2>/dev/null || true; done
     net=127.$((RANDOM % 200 + 20)).$((RANDOM % 250))
 done

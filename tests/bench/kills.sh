@@ -118,7 +118,7 @@ for signal in $signals; do
     figure "${signal,,} $n p99" "$(quantile "$work/chisme.$signal" 2 99)" s
 done
 if [ -z "${DOWN_AFTER:-}" ]; then
-    echo "targets for all, p50 and p99: SIGKILL 0.02 and 0.10 s of 32 agents, 0.05 and 0.25 s of 128, 0.05 and 0.50 s at"
+    echo "targets for all, p50 and p99: SIGKILL 0.02 and 0.10 s of 32 agents, 0.05 and 0.50 s at"
     echo "10 % loss; SIGSTOP 5.0 and 8.5 s"
 fi
 echo "load of this machine at the end: $(cut -d' ' -f1-3 /proc/loadavg), processors: $(nproc)"

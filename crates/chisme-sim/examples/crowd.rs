@@ -5,6 +5,10 @@
 //! in turn, a node leaves,
 //! and comes back. Node *n* has the address 10.0.0.0 + *n* + 1, port 4747. Route 10.0.0.0/16 to this host before: `ip route add
 //! local 10.0.0.0/16 dev lo`. It runs until it is killed. `tests/bench/crowd.sh` uses it.
+//!
+//! With `crowd NODES SECONDS NAMES`, each node offers ten services out of `s0` to `s<NAMES - 1>`,
+//! and each change gives one service a new tag. The crowd prints `TAG.SERVICE` when it first sends
+//! that tag to a real agent. `tests/bench/catalog.sh` uses that.
 
 use std::collections::BTreeMap;
 use std::io::IoSliceMut;
@@ -12,6 +16,7 @@ use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
+use chisme_proto::{RecordEdit, Service};
 use chisme_sim::{Datagram, Setup, Simulation};
 use quinn_udp::{RecvMeta, Transmit, UdpSocketState};
 
@@ -38,11 +43,17 @@ const MAX_LIFELINES: usize = 512;
 /// The nodes before this one never leave: they are contacts.
 const FIRST_TO_LEAVE: usize = 100;
 
+const SERVICES_PER_NODE: usize = 10;
+
+/// So many nodes with services are killed, because an agent keeps listing their instances.
+const DOWN_NODES: usize = 5;
+
 fn main() -> anyhow::Result<()> {
     let mut arguments = std::env::args().skip(1);
     let nodes: usize = arguments.next().context("how many nodes?")?.parse()?;
     let seconds = arguments.next().context("how many seconds between two changes?")?.parse()?;
     let every = Duration::try_from_secs_f64(seconds)?;
+    let names: Option<usize> = arguments.next().map(|text| text.parse()).transpose()?;
     anyhow::ensure!(nodes > FIRST_TO_LEAVE, "a crowd has more than {FIRST_TO_LEAVE} nodes");
     let door = Door::open()?;
     let mut cluster = Simulation::builder().nodes(nodes).configure(configure).acquainted();
@@ -52,17 +63,22 @@ fn main() -> anyhow::Result<()> {
     }
     // In their first moments, all nodes look up their seeds and open their lifelines.
     cluster.run_live(Duration::from_secs(2));
+    if let Some(names) = names {
+        register_services(&mut cluster, nodes, names);
+    }
     println!("{nodes} nodes are ready");
     let waiting_for_line = std::thread::spawn(|| std::io::stdin().read_line(&mut String::new()));
 
     let begun = Instant::now() - cluster.elapsed();
     let mut next_change = Duration::ZERO;
     let mut changes = 0;
+    let mut unsent = Vec::new();
     loop {
         let now = begun.elapsed();
         let late = now.saturating_sub(cluster.elapsed());
         for datagram in cluster.run_live(late.min(STEP)) {
             door.send(&datagram)?;
+            report_sent(&mut unsent, &datagram);
         }
         let keeps_up = late < TOO_LATE && begun.elapsed() - now < SLOWEST_STEP;
         anyhow::ensure!(
@@ -80,6 +96,13 @@ fn main() -> anyhow::Result<()> {
         if waiting_for_line.is_finished() && cluster.elapsed() >= next_change {
             next_change = cluster.elapsed() + every;
             changes += 1;
+            if let Some(names) = names {
+                if changes <= DOWN_NODES {
+                    cluster.kill(&format!("n{}", nodes - changes));
+                }
+                unsent.push(change_service(&mut cluster, changes % (nodes - DOWN_NODES), names));
+                continue;
+            }
             // Every second time, the node that left before comes back.
             let nth = (changes - 1) / 2 % (nodes - FIRST_TO_LEAVE);
             let label = format!("n{}", FIRST_TO_LEAVE + nth);
@@ -91,6 +114,38 @@ fn main() -> anyhow::Result<()> {
 fn configure(n: usize, setup: &mut Setup) {
     setup.name = format!("n{n}@crowd.test").parse().expect("a long name");
     setup.set_real_time();
+}
+
+fn service(node: usize, nth: usize, names: usize) -> Service {
+    Service::new(&format!("s{}", (node * SERVICES_PER_NODE + nth) % names), 8_000).tag("primary")
+}
+
+fn register_services(cluster: &mut Simulation, nodes: usize, names: usize) {
+    for node in 0..nodes {
+        for nth in 0..SERVICES_PER_NODE {
+            cluster.edit_record(&format!("n{node}"), RecordEdit::Put(service(node, nth, names)));
+        }
+        cluster.run_live(Duration::from_millis(2));
+    }
+    cluster.run_live(Duration::from_secs(5));
+}
+
+/// Gives one service of a node a tag that no instance has had, and returns the service.
+fn change_service(cluster: &mut Simulation, node: usize, names: usize) -> Service {
+    let mut changed = service(node, node / 7 % SERVICES_PER_NODE, names);
+    // A tag that resembles no earlier text appears literally in the delta.
+    let unique = cluster.event_count().wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    changed.tags = vec![format!("{unique:016x}")];
+    cluster.edit_record(&format!("n{node}"), RecordEdit::Put(changed.clone()));
+    changed
+}
+
+/// Prints and removes the changes that a datagram carries.
+fn report_sent(unsent: &mut Vec<Service>, datagram: &Datagram) {
+    let text = String::from_utf8_lossy(&datagram.bytes);
+    for sent in unsent.extract_if(.., |service| text.contains(&service.tags[0])) {
+        println!("{}.{}", sent.tags[0], sent.name);
+    }
 }
 
 /// The way between the simulated network and the real one: one socket for the addresses of all nodes.

@@ -79,15 +79,10 @@ impl Listing {
 
     /// Fails if no member is known to have the service, and a member's record is unknown.
     pub(crate) fn check_known(&self, name: &str) -> Result<(), Unavailable> {
-        if !lacks_records(&self.snapshot) {
-            return Ok(());
+        if self.snapshot.all_instances(name).is_empty() && lacks_records(&self.snapshot) {
+            return Err(Unavailable::LacksRecords);
         }
-        for member in self.snapshot.members() {
-            if member.record.services.values().any(|service| service.has_name(name)) {
-                return Ok(());
-            }
-        }
-        Err(Unavailable::LacksRecords)
+        Ok(())
     }
 }
 

@@ -155,10 +155,10 @@ mod tests {
     fn table_marks_suspected_members() {
         let mut member = Member::started("n1@a", 1);
         member.state = MemberState::Suspect;
-        let mut instance = Instance { member, service: Service::new("billing", 80) };
+        let mut instance = Instance::new(member, Service::new("billing", 80));
         let shown = service_table(std::slice::from_ref(&instance), false);
         assert!(shown.contains("n1@a (suspected)  "), "{shown}");
-        instance.member.is_busy = true;
+        std::sync::Arc::make_mut(&mut instance.member).is_busy = true;
         let shown = service_table(&[instance], false);
         assert!(shown.contains("n1@a (suspected, busy)  "), "{shown}");
     }

@@ -1,12 +1,11 @@
 //! Looks up services and members by DNS name.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
-use chisme::select::{self, Candidate};
-use chisme::{Member, Service, Snapshot};
+use chisme::{Instance, Member, NodeName, Snapshot, select};
+use rand::seq::SliceRandom;
 
 use super::names;
 use crate::api::service_tags::has_tag;
@@ -19,72 +18,90 @@ const MAX_RETAINED_SERVICES: usize = 1_024;
 /// The services and members of one snapshot.
 pub(super) struct Directory {
     snapshot: Arc<Snapshot>,
-    services: Tree<Offered>,
-    /// The place of each member in the snapshot, or none if several members have the name. Most queries are about services,
-    /// so this is made when somebody asks for a member.
-    members: OnceLock<Tree<Option<usize>>>,
+    services: Arc<ServiceNames>,
+    members: Arc<MemberNames>,
 }
 
-/// A service, and the places of the members that offer it.
+/// Keeps the DNS names from one query to the next. Most changes of the view leave them as they are.
+#[derive(Default)]
+pub(super) struct NameCache {
+    /// A strong reference would make the node copy its snapshot for each change. While this weak
+    /// one exists, `Arc::make_mut` moves a changed snapshot, so the address identifies its content.
+    snapshot: Weak<Snapshot>,
+    services: Arc<ServiceNames>,
+    members: Arc<MemberNames>,
+}
+
+#[derive(Default)]
+struct ServiceNames {
+    /// The services from which the tree was built.
+    source: Vec<String>,
+    tree: Tree<Offered>,
+    /// When the first service without instances is forgotten.
+    expires: Option<Instant>,
+}
+
+#[derive(Default)]
+struct MemberNames {
+    /// The members from which the tree is built, and whether each is up.
+    source: Vec<(NodeName, bool)>,
+    /// The position of each member in the snapshot, or `None` if several members have the name.
+    /// Built on first use, because most queries are about services.
+    tree: OnceLock<Tree<Option<usize>>>,
+}
+
+/// A service that has a DNS name.
 struct Offered {
     name: String,
-    members: Vec<usize>,
-    /// When this was first seen without members.
+    /// When it was first seen without instances.
     gone_since: Option<Instant>,
 }
 
-/// An instance of a service.
-#[derive(Clone, Copy)]
-pub(super) struct Instance<'a> {
-    pub(super) member: &'a Member,
-    pub(super) service: &'a Service,
-}
-
-impl Candidate for Instance<'_> {
-    fn member(&self) -> &Member {
-        self.member
+impl NameCache {
+    pub(super) fn directory(&mut self, snapshot: Arc<Snapshot>) -> Directory {
+        if self.snapshot.as_ptr() != Arc::as_ptr(&snapshot) {
+            self.snapshot = Arc::downgrade(&snapshot);
+            self.refresh_services(&snapshot);
+            self.refresh_members(&snapshot);
+        }
+        Directory {
+            snapshot,
+            services: Arc::clone(&self.services),
+            members: Arc::clone(&self.members),
+        }
     }
 
-    fn weight(&self) -> u16 {
-        self.service.weight
+    fn refresh_services(&mut self, snapshot: &Snapshot) {
+        let now = Instant::now();
+        let current: Vec<&str> = snapshot.instances_by_service().map(|(name, _)| name).collect();
+        if self.services.source == current && self.services.expires.is_none_or(|at| now < at) {
+            return;
+        }
+        let mut tree = Tree::default();
+        for (in_dns, name) in names::of_services(current.iter().copied()) {
+            tree.0.insert(reversed(&in_dns), Offered { name: name.to_owned(), gone_since: None });
+        }
+        tree.remember(&self.services.tree, now);
+        let oldest = tree.0.values().filter_map(|offered| offered.gone_since).min();
+        let expires = oldest.map(|since| since + SERVICE_RETENTION);
+        let source = current.into_iter().map(String::from).collect();
+        self.services = Arc::new(ServiceNames { source, tree, expires });
     }
 
-    fn service(&self) -> Option<&Service> {
-        Some(self.service)
-    }
-}
-
-impl Instance<'_> {
-    pub(super) fn ips(&self) -> Vec<IpAddr> {
-        self.member.ips_of(self.service)
-    }
-
-    /// Returns the address of the service without a final dot, if that is a host name.
-    pub(super) fn host_name(&self) -> Option<&str> {
-        let address = self.service.address.trim_end_matches('.');
-        if address.is_empty() || address.parse::<IpAddr>().is_ok() { None } else { Some(address) }
+    fn refresh_members(&mut self, snapshot: &Snapshot) {
+        let members = snapshot.members().iter();
+        let source: Vec<_> = members.map(|one| (one.name.clone(), one.state.is_up())).collect();
+        if self.members.source != source {
+            self.members = Arc::new(MemberNames { source, tree: OnceLock::new() });
+        }
     }
 }
 
 impl Directory {
-    /// Services of the `last` directory that nobody offers any more stay known for a while.
-    pub(super) fn new(snapshot: Arc<Snapshot>, last: Option<&Self>) -> Self {
-        let mut services = services(&snapshot);
-        if let Some(last) = last {
-            services.remember(&last.services, Instant::now());
-        }
-        Self { snapshot, services, members: OnceLock::new() }
-    }
-
-    /// Returns whether this is the directory of `snapshot`.
-    pub(super) fn is_of(&self, snapshot: &Arc<Snapshot>) -> bool {
-        Arc::ptr_eq(&self.snapshot, snapshot)
-    }
-
     /// Returns the member with a name before `node.DOMAIN`. The list is empty if several members have it, or if it is only
     /// the end of longer names. None if no member has it.
     pub(super) fn member(&self, name: &str) -> Option<Vec<&Member>> {
-        let members = self.members.get_or_init(|| members(&self.snapshot));
+        let members = self.members.tree.get_or_init(|| members(&self.snapshot));
         match members.get(name) {
             Some(Some(place)) => Some(vec![&self.snapshot.members()[*place]]),
             Some(None) => Some(Vec::new()),
@@ -94,18 +111,18 @@ impl Directory {
 
     /// Returns the instances for a name before `service.DOMAIN` that should get requests, shuffled
     /// by weight. None if there is no such name.
-    pub(super) fn instances(&self, queried: &str) -> Option<Vec<Instance<'_>>> {
+    pub(super) fn instances(&self, queried: &str) -> Option<Vec<&Instance>> {
         if let Some((name, protocol)) = queried.rsplit_once("._")
             && let Some(name) = name.strip_prefix('_')
         {
             // `_NAME._tcp` as in RFC 2782. Consul allows a tag instead of the protocol.
             let tag = if matches!(protocol, "tcp" | "udp") { None } else { Some(protocol) };
-            return self.select(self.services.get(name)?, tag);
+            return self.select(self.services.tree.get(name)?, tag);
         }
         // The name of a service may have dots, so the longest one counts. A tag stands before it.
         let mut name = queried;
         loop {
-            if let Some(service) = self.services.get(name) {
+            if let Some(service) = self.services.tree.get(name) {
                 let tag = queried.strip_suffix(name).and_then(|before| before.strip_suffix('.'));
                 return self.select(service, tag);
             }
@@ -114,64 +131,38 @@ impl Directory {
         }
         // Some resolvers ask for `_tcp` before they ask for `_billing._tcp`.
         let is_protocol = queried.starts_with('_') && !queried.contains('.');
-        (is_protocol || self.services.has_below(queried)).then(Vec::new)
+        (is_protocol || self.services.tree.has_below(queried)).then(Vec::new)
     }
 
     /// Returns the best group of the instances with this tag. None if no instance has the tag, in
     /// whatever status.
-    fn select(&self, offered: &Offered, tag: Option<&str>) -> Option<Vec<Instance<'_>>> {
-        let mut all = self.all_instances(offered);
-        all.retain(|one| tag.is_none_or(|tag| has_tag(one.service, tag)));
-        if all.is_empty() && !offered.members.is_empty() {
+    fn select(&self, offered: &Offered, tag: Option<&str>) -> Option<Vec<&Instance>> {
+        let all = self.snapshot.all_instances(&offered.name);
+        let preference = self.snapshot.preference();
+        let Some(tag) = tag else { return Some(shuffled(select::best(all, &preference))) };
+        let tagged: Vec<_> = all.iter().filter(|one| has_tag(&one.service, tag)).collect();
+        if tagged.is_empty() && !all.is_empty() {
             return None;
         }
-        let mut drawn = Vec::new();
-        for &instance in select::best(&all, &self.snapshot.preference()) {
-            drawn.push((draw(instance.service.weight), instance));
-        }
-        drawn.sort_unstable_by(|a, b| a.0.total_cmp(&b.0));
-        Some(drawn.into_iter().map(|(_, instance)| instance).collect())
+        Some(shuffled(select::best(&tagged, &preference).into_iter().copied().collect()))
     }
+}
 
-    fn all_instances(&self, offered: &Offered) -> Vec<Instance<'_>> {
-        let mut all = Vec::new();
-        for &place in &offered.members {
-            let member = &self.snapshot.members()[place];
-            for service in member.record.services.values() {
-                if service.has_name(&offered.name) {
-                    all.push(Instance { member, service });
-                }
-            }
-        }
-        all
+/// Shuffles instances so that each comes first in proportion to its weight.
+fn shuffled(mut instances: Vec<&Instance>) -> Vec<&Instance> {
+    if instances.windows(2).all(|pair| pair[0].service.weight == pair[1].service.weight) {
+        instances.shuffle(&mut rand::rng());
+        return instances;
     }
+    let mut drawn: Vec<_> = instances.iter().map(|&one| (draw(one.service.weight), one)).collect();
+    drawn.sort_unstable_by(|a, b| a.0.total_cmp(&b.0));
+    drawn.into_iter().map(|(_, instance)| instance).collect()
 }
 
 /// Returns a random number, which is smaller on average if the weight is higher. An instance with twice the weight has the
 /// smallest number twice as often.
 fn draw(weight: u16) -> f64 {
     -rand::random::<f64>().ln() / f64::from(weight)
-}
-
-fn services(snapshot: &Snapshot) -> Tree<Offered> {
-    let mut places: BTreeMap<String, Vec<usize>> = BTreeMap::new();
-    for (place, member) in snapshot.members().iter().enumerate() {
-        for service in member.record.services.values() {
-            let members = places.entry(service.name.to_ascii_lowercase()).or_default();
-            if members.last() != Some(&place) {
-                members.push(place);
-            }
-        }
-    }
-    let mut services = Tree::default();
-    for (in_dns, name) in names::of_services(places.keys().map(String::as_str)) {
-        let members = places[name].clone();
-        services.0.insert(
-            reversed(&in_dns),
-            Offered { name: name.to_owned(), members, gone_since: None },
-        );
-    }
-    services
 }
 
 fn members(snapshot: &Snapshot) -> Tree<Option<usize>> {
@@ -220,8 +211,7 @@ impl Tree<Offered> {
                 continue;
             }
             remembered += 1;
-            let (name_of_service, members) = (offered.name.clone(), Vec::new());
-            let gone = Offered { name: name_of_service, members, gone_since: Some(gone_since) };
+            let gone = Offered { name: offered.name.clone(), gone_since: Some(gone_since) };
             self.0.insert(name.clone(), gone);
         }
     }
@@ -244,4 +234,27 @@ impl<T> Default for Tree<T> {
 fn reversed(name: &str) -> String {
     let parts: Vec<&str> = name.rsplit('.').collect();
     parts.join(".")
+}
+
+#[cfg(test)]
+mod tests {
+    use chisme::{Record, Service};
+
+    use super::*;
+
+    #[test]
+    fn names_follow_a_snapshot_that_changes_in_place() {
+        let mut cache = NameCache::default();
+        let mut snapshot = Arc::new(Snapshot::new(Member::started("m@h", 1), []));
+        assert_eq!(cache.directory(Arc::clone(&snapshot)).member("a"), None);
+
+        let mut newcomer = Member::started("a@h", 1);
+        newcomer.record = Record::default().with_service(Service::new("web", 80)).into();
+        Arc::make_mut(&mut snapshot).keep_listed(vec![newcomer]);
+        let directory = cache.directory(snapshot);
+        assert_eq!(directory.instances("web").expect("a service").len(), 1);
+        for name in ["a", "m"] {
+            assert_eq!(directory.member(name).expect("a member")[0].name.local(), name);
+        }
+    }
 }

@@ -5,11 +5,10 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chisme::Snapshot;
 use hickory_proto::op::ResponseCode;
 use parking_lot::Mutex;
 
-use super::directory::Directory;
+use super::directory::NameCache;
 use super::host_cache::{HostCache, Pending};
 use super::query::{self, Transport};
 use super::response;
@@ -28,8 +27,7 @@ pub(super) struct Responder {
     refusals: Arc<Refusals>,
     /// Returns what the agent knows now. None while it is joining.
     view: Box<dyn Fn() -> Option<Listing> + Send + Sync>,
-    /// The directory of the last query. It is built again if the view has changed since.
-    directory: Mutex<Option<Arc<Directory>>>,
+    names: Mutex<NameCache>,
     hosts: Option<HostCache>,
 }
 
@@ -58,7 +56,7 @@ impl Responder {
         view: impl Fn() -> Option<Listing> + Send + Sync + 'static,
     ) -> Self {
         let zone = Zone::new(domain, cluster, ttl);
-        Self { zone, refusals, view: Box::new(view), directory: Mutex::default(), hosts: None }
+        Self { zone, refusals, view: Box::new(view), names: Mutex::default(), hosts: None }
     }
 
     /// Adds the addresses of services that have a host name.
@@ -78,7 +76,7 @@ impl Responder {
         let listing = (self.view)();
         let is_complete = listing.as_ref().is_some_and(|listing| listing.is_complete);
         let snapshot = listing.map(|listing| listing.snapshot);
-        let directory = snapshot.clone().map(|snapshot| self.directory(snapshot));
+        let directory = snapshot.clone().map(|snapshot| self.names.lock().directory(snapshot));
         let mut pending = Pending::default();
         let mut own_names = BTreeMap::new();
         let mut resolve = |host: &str| {
@@ -94,7 +92,7 @@ impl Responder {
             });
             ips.clone()
         };
-        let mut answer = self.zone.answer(directory.as_deref(), &query, limit, &mut resolve);
+        let mut answer = self.zone.answer(directory.as_ref(), &query, limit, &mut resolve);
         if !is_complete && answer.zone_at.is_some() && answer.records.is_empty() {
             answer = Answer::unknown();
         }
@@ -135,18 +133,6 @@ impl Responder {
             &format!("a DNS query for {domain}"),
             &why,
         );
-    }
-
-    fn directory(&self, snapshot: Arc<Snapshot>) -> Arc<Directory> {
-        let mut last = self.directory.lock();
-        if let Some(directory) = &*last
-            && directory.is_of(&snapshot)
-        {
-            return Arc::clone(directory);
-        }
-        let directory = Arc::new(Directory::new(snapshot, last.as_deref()));
-        *last = Some(Arc::clone(&directory));
-        directory
     }
 }
 

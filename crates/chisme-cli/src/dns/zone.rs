@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use chisme::Instance;
 use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::RecordType;
 
-use super::directory::{Directory, Instance};
+use super::directory::Directory;
 use super::names;
 use super::query::Query;
 use crate::config::dns_domain::Domain;
@@ -195,13 +196,13 @@ impl Zone {
     }
 
     /// Returns where to reach an instance. None if it has no port or no address.
-    fn target(&self, instance: &Instance<'_>, resolve: Resolve<'_>) -> Option<Target> {
+    fn target(&self, instance: &Instance, resolve: Resolve<'_>) -> Option<Target> {
         let Instance { member, service } = instance;
         if service.port == 0 {
             return None;
         }
         let addrs = ips(instance, resolve);
-        let name = match instance.host_name() {
+        let name = match host_name(instance) {
             Some(host) => host.to_owned(),
             None if addrs.is_empty() => return None,
             None if member.service_ips().eq(addrs.iter().copied()) => {
@@ -217,15 +218,15 @@ impl Zone {
 
 /// Returns the address records of a service, or a CNAME if all its instances have one host name.
 fn service_addresses(
-    instances: &[Instance<'_>],
+    instances: &[&Instance],
     kind: RecordType,
     most: usize,
     resolve: Resolve<'_>,
 ) -> Vec<Record> {
     // A name with a CNAME record has no other records (RFC 1034, section 3.6.2).
-    let host = instances.first().and_then(Instance::host_name);
+    let host = instances.first().and_then(|first| host_name(first));
     if let Some(host) = host
-        && instances.iter().all(|one| one.host_name() == Some(host))
+        && instances.iter().all(|one| host_name(one) == Some(host))
     {
         let mut ips = resolve(host);
         ips.retain(|ip| is_queried(*ip, kind));
@@ -240,8 +241,13 @@ fn service_addresses(
     }
 }
 
-fn ips(instance: &Instance<'_>, resolve: Resolve<'_>) -> Vec<IpAddr> {
-    match instance.host_name() {
+/// Returns the instance's host name without a final dot, if its address is a host name.
+fn host_name(instance: &Instance) -> Option<&str> {
+    Some(instance.host_name()?.trim_end_matches('.'))
+}
+
+fn ips(instance: &Instance, resolve: Resolve<'_>) -> Vec<IpAddr> {
+    match host_name(instance) {
         Some(host) => resolve(host),
         None => instance.ips(),
     }

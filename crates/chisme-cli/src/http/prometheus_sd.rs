@@ -11,7 +11,7 @@ use super::handler_state::HandlerState;
 use super::json_list::list;
 #[cfg(test)]
 use super::openapi::responses::Unavailable;
-use super::service_entries::{entries, keys};
+use super::service_entries::by_service;
 use crate::agent::catalog::Listing;
 
 /// The start of all labels. Prometheus drops labels that start with `__` after relabeling, so a tag that changes does not start
@@ -58,10 +58,10 @@ fn answer(shared: &HandlerState, name: Option<&str>) -> Response {
         Ok(snapshot) => snapshot,
         Err(unavailable) => return unavailable.into_response(),
     };
-    let keys = keys(&entries(&snapshot, name));
-    list(&shared.agent.cluster, snapshot, keys, |snapshot, key| {
-        TargetGroup::new(key.instance(snapshot)?)
-    })
+    let mut instances: Vec<_> =
+        by_service(&snapshot, name).into_iter().flatten().cloned().collect();
+    instances.sort_by(|a, b| (&a.member.name, &a.service.id).cmp(&(&b.member.name, &b.service.id)));
+    list(&shared.agent.cluster, snapshot, instances, |_, instance| TargetGroup::new(instance))
 }
 
 impl TargetGroup {
@@ -70,13 +70,13 @@ impl TargetGroup {
         let addr = instance.authority()?;
         let Instance { member, service } = instance;
         let mut labels = BTreeMap::from([
-            (format!("{LABEL_PREFIX}service"), service.name),
-            (format!("{LABEL_PREFIX}id"), service.id),
+            (format!("{LABEL_PREFIX}service"), service.name.clone()),
+            (format!("{LABEL_PREFIX}id"), service.id.clone()),
             // With a comma at both ends, as in Consul, so that a regular expression finds `,primary,`.
             (format!("{LABEL_PREFIX}tags"), format!(",{},", service.tags.join(","))),
             (format!("{LABEL_PREFIX}node"), member.name.to_string()),
             (format!("{LABEL_PREFIX}status"), service.status.to_string()),
-            (format!("{LABEL_PREFIX}version"), service.version),
+            (format!("{LABEL_PREFIX}version"), service.version.clone()),
         ]);
         for (key, value) in &member.record.tags {
             labels.insert(label("tag", key), value.to_owned());
@@ -107,7 +107,7 @@ mod tests {
         member.endpoints = Endpoints::one(([10, 0, 0, 7], 4747).into());
         member.record = Record::default().with_tags([("rack.no-é", "b7")].into()).into();
         let service = Service::new("web", 80).tag("a").version("2.3").metadata("proto", "grpc");
-        let group = TargetGroup::new(Instance { member: member.clone(), service });
+        let group = TargetGroup::new(Instance::new(member.clone(), service));
         let expected = json!({
             "targets": ["10.0.0.7:80"],
             "labels": {
@@ -122,6 +122,6 @@ mod tests {
             }
         });
         assert_eq!(serde_json::to_value(group).expect("JSON"), expected);
-        assert!(TargetGroup::new(Instance { member, service: Service::new("job", 0) }).is_none());
+        assert!(TargetGroup::new(Instance::new(member, Service::new("job", 0))).is_none());
     }
 }

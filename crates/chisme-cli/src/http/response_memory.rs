@@ -6,10 +6,13 @@
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use chisme::{Cluster, Member, Snapshot};
+use chisme::{Cluster, Instance, Member, Snapshot};
 
 /// How often the estimate is renewed at most. It compares all members.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A service's share of the map in a snapshot's index, whose nodes may be half empty.
+const INDEX_BYTES_PER_SERVICE: usize = 48;
 
 /// The memory of a response body, besides its current chunk. It is an extension of the response.
 #[derive(Clone)]
@@ -55,11 +58,19 @@ fn outdated_bytes(old: &Arc<Snapshot>, current: &Arc<Snapshot>) -> usize {
         return 0;
     }
     let mut bytes = size_of_val(old.members()) + size_of_val(old.departed());
+    for (name, instances) in old.instances_by_service() {
+        bytes += INDEX_BYTES_PER_SERVICE;
+        if !std::ptr::eq(instances, current.all_instances(name)) {
+            // Each instance has a hash seed beside it.
+            bytes += instances.len() * size_of::<(Instance, u64)>();
+        }
+    }
     for Member { name, record, .. } in old.members() {
         let is_current = current.member(name).is_some_and(|now| Arc::ptr_eq(&now.record, record));
         if !is_current {
-            // Other old snapshots may hold the same record.
-            bytes += record.memory_size() / Arc::strong_count(record);
+            // Other old snapshots may hold the same record. The index holds it once more.
+            let holders = Arc::strong_count(record) - usize::from(!record.services.is_empty());
+            bytes += size_of::<Member>() + record.memory_size() / holders.max(1);
         }
     }
     bytes

@@ -1,28 +1,15 @@
-//! Selects service instances from a snapshot, for the Consul and Prometheus endpoints.
+//! Classifies the instances of a snapshot's index, for the Consul and Prometheus endpoints.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{Hash, Hasher};
 
-use chisme::select::{self, Candidate, Preference};
-use chisme::{Member, MemberState, Service, ServiceStatus, Snapshot};
+use chisme::select::{self, Preference};
+use chisme::{Instance, MemberState, ServiceStatus, Snapshot};
 
-use super::json_list::InstanceKey;
-
-/// A service in the catalog, in any status.
+/// An instance in the catalog, in any status.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Entry<'a> {
-    pub(super) member: &'a Member,
-    pub(super) service: &'a Service,
-    pub(super) key: InstanceKey,
-    /// Set by [`mark_exclusions`].
+    pub(super) instance: &'a Instance,
     pub(super) exclusion: Option<Exclusion>,
-}
-
-impl Entry<'_> {
-    /// Returns whether all its checks pass in the Consul API.
-    pub(super) fn is_passing(&self) -> bool {
-        self.service.status == ServiceStatus::Running && self.exclusion.is_none()
-    }
 }
 
 /// Why a running instance gets no requests.
@@ -43,81 +30,60 @@ impl Exclusion {
     }
 }
 
-/// Returns the entries of one service, or of all, sorted by member. Services at a loopback address
-/// of another host are left out, because a client would call itself.
-pub(super) fn entries<'a>(snapshot: &'a Snapshot, name: Option<&str>) -> Vec<Entry<'a>> {
-    let mut entries = Vec::new();
-    for (member_index, member) in snapshot.members().iter().enumerate() {
-        for (service_index, service) in member.record.services.values().enumerate() {
-            if name.is_none_or(|name| service.has_name(name)) && !member.is_out_of_reach(service) {
-                let key = InstanceKey::new(member_index, service_index);
-                entries.push(Entry { member, service, key, exclusion: None });
-            }
-        }
+/// Returns the instances of the named service, or those of each service. Instances at a loopback
+/// address of another host are left out, because a client would call itself.
+pub(super) fn by_service<'a>(snapshot: &'a Snapshot, name: Option<&str>) -> Vec<Vec<&'a Instance>> {
+    match name {
+        Some(name) => vec![in_reach(snapshot.all_instances(name))],
+        None => snapshot.instances_by_service().map(|(_, all)| in_reach(all)).collect(),
+    }
+}
+
+fn in_reach(instances: &[Instance]) -> Vec<&Instance> {
+    instances.iter().filter(|one| !one.member.is_out_of_reach(&one.service)).collect()
+}
+
+/// Returns an entry for each instance of one service, and marks the running instances outside the
+/// best group. Distance is no fault, so the preference does not apply.
+pub(super) fn all<'a>(instances: &[&'a Instance]) -> Vec<Entry<'a>> {
+    // `best` keeps the order of the instances.
+    let mut best = select::best(instances, &Preference::default()).into_iter().peekable();
+    let mut entries = Vec::with_capacity(instances.len());
+    for &instance in instances {
+        let is_best = best.next_if(|next| std::ptr::eq(**next, instance)).is_some();
+        let exclusion = if is_best { None } else { exclusion(instance) };
+        entries.push(Entry { instance, exclusion });
     }
     entries
 }
 
-/// Keeps only the best group of each service.
-pub(super) fn retain_best(entries: &mut Vec<Entry<'_>>, preference: &Preference) {
-    let best = best_keys(entries, preference);
-    entries.retain(|entry| best.contains(&entry.key));
+/// Returns the nearest instances of one service whose checks all pass in the Consul API.
+pub(super) fn passing<'a>(instances: &[&'a Instance], preference: &Preference) -> Vec<Entry<'a>> {
+    // The panic threshold also counts instances with a warning, and the preference must not.
+    let mut passing = select::best(instances, &Preference::default());
+    passing.retain(|one| one.service.status == ServiceStatus::Running);
+    let nearest = select::best(&passing, preference);
+    nearest.into_iter().map(|&&instance| Entry { instance, exclusion: None }).collect()
 }
 
-/// Marks the running entries that are not in the best group of their service. Distance is no
-/// fault, so the preference does not apply.
-pub(super) fn mark_exclusions(entries: &mut [Entry<'_>]) {
-    let best = best_keys(entries, &Preference::default());
-    for entry in entries {
-        if !entry.service.status.accepts_requests() || best.contains(&entry.key) {
-            continue;
-        }
-        entry.exclusion = Some(if entry.service.weight == 0 {
-            Exclusion::NoWeight
-        } else if entry.member.state == MemberState::Suspect {
-            Exclusion::Suspected
-        } else {
-            Exclusion::Unreachable
-        });
+/// Returns why an instance is not in the best group, unless its status already says so.
+fn exclusion(Instance { member, service }: &Instance) -> Option<Exclusion> {
+    if !service.status.accepts_requests() {
+        None
+    } else if service.weight == 0 {
+        Some(Exclusion::NoWeight)
+    } else if member.state == MemberState::Suspect {
+        Some(Exclusion::Suspected)
+    } else {
+        Some(Exclusion::Unreachable)
     }
-}
-
-fn best_keys(entries: &[Entry<'_>], preference: &Preference) -> BTreeSet<InstanceKey> {
-    let mut services: BTreeMap<String, Vec<&Entry<'_>>> = BTreeMap::new();
-    for entry in entries {
-        services.entry(entry.service.name.to_ascii_lowercase()).or_default().push(entry);
-    }
-    let mut keys = BTreeSet::new();
-    for instances in services.values() {
-        keys.extend(select::best(instances, preference).iter().map(|entry| entry.key));
-    }
-    keys
-}
-
-impl Candidate for Entry<'_> {
-    fn member(&self) -> &Member {
-        self.member
-    }
-
-    fn weight(&self) -> u16 {
-        self.service.weight
-    }
-
-    fn service(&self) -> Option<&Service> {
-        Some(self.service)
-    }
-}
-
-/// Returns the positions of the entries, which do not borrow the snapshot.
-pub(super) fn keys(entries: &[Entry<'_>]) -> Vec<InstanceKey> {
-    entries.iter().map(|entry| entry.key).collect()
 }
 
 /// Covers all that an answer can contain. So if the hash of a list stays the same, the answer does, too.
 impl Hash for Entry<'_> {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        let Self { member, service, exclusion, .. } = self;
-        exclusion.hash(state);
+        let Instance { member, service } = self.instance;
+        self.exclusion.hash(state);
         member.name.as_str().hash(state);
         for ip in member.service_ips() {
             ip.hash(state);
@@ -138,7 +104,7 @@ impl Hash for Entry<'_> {
 
 #[cfg(test)]
 mod tests {
-    use chisme::Record;
+    use chisme::{Member, Record, Service};
 
     use super::*;
 
@@ -154,15 +120,15 @@ mod tests {
         let only_there = Service::new("db", 5432);
         suspect.record = Record::clone(&suspect.record).with_service(only_there).into();
         let snapshot = Snapshot::new(other, [me, suspect]);
-        let mut all = entries(&snapshot, None);
-        mark_exclusions(&mut all);
+        let mut all: Vec<_> = by_service(&snapshot, None).iter().flat_map(|one| all(one)).collect();
         all.retain(|entry| entry.exclusion == Some(Exclusion::Suspected));
-        let excluded: Vec<&str> = all.iter().map(|entry| entry.service.name.as_str()).collect();
+        let excluded: Vec<&str> =
+            all.iter().map(|entry| entry.instance.service.name.as_str()).collect();
         assert_eq!(excluded, ["mail", "web"]);
 
-        let mut web = entries(&snapshot, Some("WEB"));
-        retain_best(&mut web, &Preference::default());
-        let members: Vec<&str> = web.iter().map(|entry| entry.member.name.local()).collect();
+        let web = passing(&by_service(&snapshot, Some("WEB"))[0], &Preference::default());
+        let members: Vec<&str> =
+            web.iter().map(|entry| entry.instance.member.name.local()).collect();
         assert_eq!(members, ["b", "c"]);
     }
 }

@@ -92,8 +92,10 @@ impl Record {
     #[doc(hidden)]
     pub fn memory_size(&self) -> usize {
         let mut bytes = allocated(size_of::<Self>()) + tags_memory(&self.tags);
-        bytes += allocated(self.services.len() * size_of::<Service>());
+        bytes += allocated(size_of_val(self.services.shared()));
         for service in self.services.values() {
+            // With the two reference counts of its `Arc`.
+            bytes += allocated(size_of::<([usize; 2], Service)>());
             for text in [&service.name, &service.id, &service.address, &service.version] {
                 bytes += allocated(text.len());
             }

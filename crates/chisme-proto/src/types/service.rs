@@ -1,6 +1,7 @@
 //! A service that a member offers, and the set of all its services.
 
 use std::ops::Index;
+use std::sync::Arc;
 
 use super::record_limits::{check_address, check_keys, check_length, check_text};
 use super::{
@@ -119,6 +120,9 @@ impl Service {
     /// Returns whether the address is a loopback address, `localhost`, a name below it
     /// (RFC 6761) or one of its usual aliases. Such a service is offered only on its own host.
     pub fn has_loopback_address(&self) -> bool {
+        if self.address.is_empty() {
+            return false;
+        }
         if let Ok(ip) = self.address.parse::<std::net::IpAddr>() {
             return ip.to_canonical().is_loopback();
         }
@@ -161,12 +165,12 @@ impl ServiceStatus {
 ///
 /// It reads like a `BTreeMap` from ids to services, and takes less memory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Services(Vec<Service>);
+pub struct Services(Vec<Arc<Service>>);
 
 impl Services {
     /// Returns the service with this id.
     pub fn get(&self, id: &str) -> Option<&Service> {
-        self.0.get(self.find(id).ok()?)
+        Some(&self.0[self.find(id).ok()?])
     }
 
     /// Returns whether a service has this id.
@@ -190,12 +194,19 @@ impl Services {
     }
 
     /// Returns the services, sorted by id.
-    pub fn values(&self) -> std::slice::Iter<'_, Service> {
-        self.0.iter()
+    pub fn values(&self) -> impl DoubleEndedIterator<Item = &Service> + ExactSizeIterator + Clone {
+        self.0.iter().map(Arc::as_ref)
+    }
+
+    /// Internal: returns the services for sharing without a copy, sorted by id.
+    #[doc(hidden)]
+    pub fn shared(&self) -> &[Arc<Service>] {
+        &self.0
     }
 
     /// Adds a service, or replaces the service with its id.
     pub fn insert(&mut self, service: Service) {
+        let service = Arc::new(service);
         match self.find(&service.id) {
             Ok(place) => self.0[place] = service,
             Err(place) => self.0.insert(place, service),
@@ -204,12 +215,18 @@ impl Services {
 
     /// Removes the service with this id, and returns it.
     pub fn remove(&mut self, id: &str) -> Option<Service> {
-        Some(self.0.remove(self.find(id).ok()?))
+        Some(Arc::unwrap_or_clone(self.0.remove(self.find(id).ok()?)))
     }
 
     /// Returns `None` unless the ids are in strictly ascending order.
     pub(crate) fn from_sorted(services: Vec<Service>) -> Option<Self> {
-        services.is_sorted_by(|a, b| a.id < b.id).then_some(Self(services))
+        if !services.is_sorted_by(|a, b| a.id < b.id) {
+            return None;
+        }
+        // `collect` would reuse the much larger allocation of `services`.
+        let mut shared = Vec::with_capacity(services.len());
+        shared.extend(services.into_iter().map(Arc::new));
+        Some(Self(shared))
     }
 
     fn find(&self, id: &str) -> Result<usize, usize> {

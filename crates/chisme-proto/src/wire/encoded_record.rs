@@ -39,7 +39,7 @@ impl Record {
     /// Returns the length of the encoded tags and services, in bytes. The limit is
     /// [`MAX_RECORD_BYTES`].
     pub fn encoded_len(&self) -> usize {
-        encoded_len(&self.tags) + encoded_len(&self.services.values().as_slice())
+        encoded_len(&self.tags) + encoded_len(&self.services.shared())
     }
 
     /// Validates every name, key and value, and the encoded length.
@@ -76,7 +76,7 @@ struct Candidacy {
 pub(crate) fn record_to_bytes(record: &Record) -> Vec<u8> {
     let mut bytes = Vec::new();
     encode(&record.tags, &mut bytes);
-    encode(&record.services.values().as_slice(), &mut bytes);
+    encode(&record.services.shared(), &mut bytes);
     let mut candidacies = Vec::new();
     for (subject, participant) in &record.candidacies {
         candidacies.push(Candidacy { subject: subject.clone(), participant: *participant });

@@ -1,6 +1,6 @@
 //! Service discovery: looks up and watches instances in the local view, without network traffic.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
 use std::task::{self, Poll};
 
@@ -12,7 +12,7 @@ use super::list_watch::{ListWatch, Update};
 use crate::view::latest;
 use crate::view::published::Published;
 use crate::view::select::Preference;
-use crate::{Cluster, Instance, Snapshot};
+use crate::{Cluster, Instance, NodeName, Session, Snapshot};
 
 /// Service discovery. When a member goes down or leaves, its services disappear too.
 impl Cluster {
@@ -61,8 +61,10 @@ impl Cluster {
 
 /// Shuffles the instances. That of this node still comes first.
 fn in_random_order(mut instances: Vec<Instance>, rng: &mut impl Rng) -> Vec<Instance> {
-    instances.shuffle(rng);
-    instances.sort_by_key(|one| !one.member.is_local);
+    // `Snapshot::instances` has put the local instances first.
+    let local = instances.partition_point(|one| one.member.is_local);
+    instances[..local].shuffle(rng);
+    instances[local..].shuffle(rng);
     instances
 }
 
@@ -125,7 +127,7 @@ impl ServiceWatch {
     /// `None` if the node has stopped. Cancel safe.
     pub async fn next_changes(&mut self) -> Option<Vec<ServiceChange>> {
         let Update { before, now } = self.list.next().await?;
-        Some(changes(&before, now))
+        Some(changes(&before, &now))
     }
 }
 
@@ -137,27 +139,29 @@ impl Stream for ServiceWatch {
     }
 }
 
-fn changes(before: &[Instance], now: Vec<Instance>) -> Vec<ServiceChange> {
+fn changes(before: &[Instance], now: &[Instance]) -> Vec<ServiceChange> {
     let mut changes = Vec::new();
+    let remaining: BTreeSet<_> = now.iter().map(identity).collect();
+    let mut known = BTreeMap::new();
     for old in before {
-        if !now.iter().any(|new| is_same_instance(old, new)) {
+        known.insert(identity(old), old);
+        if !remaining.contains(&identity(old)) {
             changes.push(ServiceChange::Removed(old.clone()));
         }
     }
     for new in now {
-        match before.iter().find(|old| is_same_instance(old, &new)) {
-            None => changes.push(ServiceChange::Added(new)),
-            Some(old) if *old != new => changes.push(ServiceChange::Changed(new)),
+        match known.get(&identity(new)) {
+            None => changes.push(ServiceChange::Added(new.clone())),
+            Some(&old) if old != new => changes.push(ServiceChange::Changed(new.clone())),
             Some(_) => {}
         }
     }
     changes
 }
 
-fn is_same_instance(one: &Instance, other: &Instance) -> bool {
-    let is_same_process =
-        one.member.name == other.member.name && one.member.session == other.member.session;
-    is_same_process && one.service.id == other.service.id
+/// Identifies an instance across changes. A restart of its member makes it a new instance.
+fn identity(instance: &Instance) -> (Session, &NodeName, &str) {
+    (instance.member.session, &instance.member.name, &instance.service.id)
 }
 
 #[cfg(test)]
@@ -166,16 +170,16 @@ mod tests {
 
     fn instance(name: &str, started: u64, version: &str) -> Instance {
         let service = chisme_proto::Service::new("billing", 80).version(version);
-        Instance { member: crate::Member::started(name, started), service }
+        Instance::new(crate::Member::started(name, started), service)
     }
 
     #[test]
-    fn local_instance_comes_first() {
+    fn local_instance_stays_first() {
         let [mut me, b, c] = ["m@h", "b@h", "c@h"].map(|n| instance(n, 1, "1"));
-        me.member.is_local = true;
+        std::sync::Arc::make_mut(&mut me.member).is_local = true;
         let context = crate::view::context::NodeContext::new(0);
         for _ in 0..50 {
-            let all = vec![b.clone(), c.clone(), me.clone()];
+            let all = vec![me.clone(), b.clone(), c.clone()];
             let found = in_random_order(all, &mut *context.rng());
             assert_eq!(found[0], me);
         }
@@ -186,7 +190,7 @@ mod tests {
         let [a, b, c] = ["a@h", "b@h", "c@h"].map(|name| instance(name, 1, "1"));
         let newer = instance("b@h", 1, "2");
         let restarted = instance("c@h", 2, "1");
-        let found = changes(&[a.clone(), b, c.clone()], vec![newer.clone(), restarted.clone()]);
+        let found = changes(&[a.clone(), b, c.clone()], &[newer.clone(), restarted.clone()]);
         let expected = [
             ServiceChange::Removed(a),
             ServiceChange::Removed(c),

@@ -111,8 +111,7 @@ impl Owners {
             Winner::ThisInstance => self.shared.hash_seed,
             Winner::Other(claim) => claim.hash_seed,
         };
-        let mut instances = self.instances().into_iter();
-        instances.find(|one| select::instance_seed(&one.member.name, &one.service) == hash_seed)
+        self.cluster().snapshot().running_instance(&self.shared.service, hash_seed).cloned()
     }
 
     fn winner(&self, key: &[u8]) -> Option<Winner> {

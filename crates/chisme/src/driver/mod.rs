@@ -152,6 +152,7 @@ impl Driver {
             crate::telemetry::log::note_loopback_service(&local, service);
         }
         self.drain_outputs();
+        self.report_gauges();
         loop {
             self.lifelines.set_greeting(self.node.greeting());
             let wake = self.wait(&stop).await;
@@ -186,6 +187,7 @@ impl Driver {
                     // The system clock may have been adjusted since the last look-up.
                     self.input(Input::Command(Command::SetClock(self.platform.unix_millis())));
                     self.input(found);
+                    self.report_gauges();
                 }
                 Wake::Saved(Some(key)) => self.input(Input::Command(Command::SetSaved(key))),
                 // A newer cookie may wait.
@@ -306,7 +308,7 @@ impl Driver {
         if let Some((member, rtt)) = self.node.take_measured() {
             self.clock.context.set_rtt(member, rtt);
             #[cfg(feature = "metrics")]
-            crate::telemetry::metrics::round_trip(rtt);
+            self.state.metrics.round_trip.record(rtt);
         }
         let reach = self.node.reach();
         self.clock.set_heard(reach.last_heard);
@@ -320,7 +322,7 @@ impl Driver {
             self.publish_state();
         }
         #[cfg(feature = "metrics")]
-        self.report_metrics();
+        self.state.metrics.report_rejections(self.node.counters());
     }
 
     fn drain_outputs(&mut self) {

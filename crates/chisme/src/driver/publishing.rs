@@ -78,6 +78,9 @@ impl Driver {
                 published.update(&self.node, &self.clock, changed);
             }
         });
+        if events.iter().any(|queued| !matches!(queued.event, crate::Event::Updated(..))) {
+            self.report_gauges();
+        }
         for queued in events {
             crate::telemetry::log::event(&queued.event);
             #[cfg(feature = "metrics")]
@@ -91,6 +94,7 @@ impl Driver {
     pub(super) fn publish_state(&mut self) {
         self.publish();
         self.publisher.snapshots.modify(|published| published.reach = self.node.reach());
+        self.report_gauges();
     }
 
     /// Takes the records that the node has dropped out of the snapshot.
@@ -99,6 +103,7 @@ impl Driver {
         self.publisher
             .snapshots
             .modify(|published| published.update(&self.node, &self.clock, Vec::new()));
+        self.report_gauges();
     }
 
     pub(super) fn snapshot(&self) -> Arc<Snapshot> {
@@ -112,15 +117,18 @@ impl Driver {
         !published.is_member() || published.snapshot.members() == new.snapshot.members()
     }
 
-    #[cfg(feature = "metrics")]
-    pub(super) fn report_metrics(&mut self) {
-        if !self.state.metrics.is_due() {
-            return;
+    /// Sets the gauges. Call it when the view or the seeds may have changed.
+    pub(super) fn report_gauges(&self) {
+        #[cfg(feature = "metrics")]
+        {
+            use crate::telemetry::metrics;
+
+            let snapshot = self.snapshot();
+            let health = crate::Health::new(&snapshot, self.node.reach(), self.clock.now());
+            metrics::view(&snapshot, health);
+            metrics::seed_contacts(
+                self.seeds.status().iter().map(|seed| seed.contacts.len()).sum(),
+            );
         }
-        let snapshot = self.snapshot();
-        let health = crate::Health::new(&snapshot, self.node.reach(), self.clock.now());
-        let seeds = self.seeds.status().iter().map(|seed| seed.contacts.len()).sum();
-        let counters = &self.node.status().counters;
-        crate::telemetry::metrics::report(&self.state.metrics, &snapshot, health, counters, seeds);
     }
 }

@@ -1,66 +1,84 @@
-//! Reports node metrics through the `metrics` facade, once a second.
+//! Reports node metrics through the `metrics` facade, whenever their values change.
 //!
-//! No label contains a member name, so cardinality does not grow with the cluster. The values come
-//! from the node that reported last, so use this feature with one node per process.
+//! No label contains a member name, so cardinality does not grow with the cluster. No label names
+//! the node either, so use this feature with one node per process.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use chisme_proto::{Counters, DownReason, Kind};
+use chisme_proto::{Counters, DownReason, Kind, NodeState};
 use metrics::{
-    Counter, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram,
+    Counter, Histogram, counter, describe_counter, describe_gauge, describe_histogram, gauge,
+    histogram,
 };
-use tokio::time::Instant;
 
 use crate::{Event, Health, Member, Snapshot};
 
-const REPORT_INTERVAL: Duration = Duration::from_secs(1);
-
-#[derive(Debug, Default)]
+/// The handles of the series that change with each datagram. Looking a series up by name would
+/// cost more than handling the datagram.
+#[derive(Debug)]
 pub(crate) struct Metrics {
-    last: Option<Instant>,
     pub(crate) sent: Traffic,
     pub(crate) received: Traffic,
+    pub(crate) round_trip: Histogram,
+    /// In the order of [`Counters::rejections`], each with its last reported value.
+    rejections: Vec<(Counter, u64)>,
 }
 
-/// The datagrams of one direction. Those that the node rejects are counted under the kind that they claim.
-#[derive(Debug, Default)]
-pub(crate) struct Traffic(BTreeMap<&'static str, Amount>);
-
-#[derive(Clone, Copy, Debug, Default)]
-struct Amount {
-    datagrams: u64,
-    bytes: u64,
-}
-
-impl Traffic {
-    pub(crate) fn count(&mut self, datagram: &[u8]) {
-        let kind = datagram.get(1).and_then(|&kind| Kind::from_u8(kind));
-        let amount = self.0.entry(kind.map_or("unknown", Kind::as_str)).or_default();
-        amount.datagrams += 1;
-        amount.bytes += datagram.len() as u64;
-    }
-
-    fn report(&self, direction: &'static str) {
-        for (&kind, amount) in &self.0 {
-            let labels = [("direction", direction), ("kind", kind)];
-            counter!("chisme_datagrams_total", &labels).absolute(amount.datagrams);
-            counter!("chisme_bytes_total", &labels).absolute(amount.bytes);
+impl Default for Metrics {
+    fn default() -> Self {
+        describe();
+        let mut rejections = Vec::new();
+        for (reason, _) in Counters::default().rejections() {
+            let series = counter!("chisme_rejected_datagrams_total", "reason" => reason.as_str());
+            series.absolute(0);
+            rejections.push((series, 0));
+        }
+        Self {
+            sent: Traffic { direction: "sent", by_kind: BTreeMap::new() },
+            received: Traffic { direction: "received", by_kind: BTreeMap::new() },
+            round_trip: histogram!("chisme_round_trip_seconds"),
+            rejections,
         }
     }
 }
 
 impl Metrics {
-    /// Returns whether it is time for the next report.
-    pub(crate) fn is_due(&mut self) -> bool {
-        if self.last.is_none() {
-            describe();
+    pub(crate) fn report_rejections(&mut self, counters: &Counters) {
+        for ((_, count), (series, reported)) in counters.rejections().zip(&mut self.rejections) {
+            if count > *reported {
+                series.increment(count - *reported);
+                *reported = count;
+            }
         }
-        let is_due = self.last.is_none_or(|last| last.elapsed() >= REPORT_INTERVAL);
-        if is_due {
-            self.last = Some(Instant::now());
-        }
-        is_due
+    }
+}
+
+/// The datagrams of one direction. A rejected datagram counts under the kind that it claims.
+#[derive(Debug)]
+pub(crate) struct Traffic {
+    direction: &'static str,
+    by_kind: BTreeMap<Option<Kind>, Amount>,
+}
+
+#[derive(Debug)]
+struct Amount {
+    datagrams: Counter,
+    bytes: Counter,
+}
+
+impl Traffic {
+    pub(crate) fn count(&mut self, datagram: &[u8]) {
+        let kind = datagram.get(1).and_then(|&kind| Kind::from_u8(kind));
+        let amount = self.by_kind.entry(kind).or_insert_with(|| {
+            let kind = kind.map_or("unknown", Kind::as_str);
+            let labels = [("direction", self.direction), ("kind", kind)];
+            Amount {
+                datagrams: counter!("chisme_datagrams_total", &labels),
+                bytes: counter!("chisme_bytes_total", &labels),
+            }
+        });
+        amount.datagrams.increment(1);
+        amount.bytes.increment(datagram.len() as u64);
     }
 }
 
@@ -94,13 +112,7 @@ fn downs(reason: DownReason, detected_by: &'static str) -> Counter {
     counter!("chisme_member_events_total", &labels)
 }
 
-pub(crate) fn report(
-    metrics: &Metrics,
-    snapshot: &Snapshot,
-    health: Health,
-    counters: &Counters,
-    seeds: usize,
-) {
+pub(crate) fn view(snapshot: &Snapshot, health: Health) {
     let left = snapshot.departed().len() - health.down;
     for (state, members) in [
         ("alive", health.alive),
@@ -110,17 +122,11 @@ pub(crate) fn report(
     ] {
         gauge!("chisme_members", "state" => state).set(members as f64);
     }
-    gauge!("chisme_cut_off").set(f64::from(u8::from(health.state == crate::NodeState::CutOff)));
-    gauge!("chisme_seed_contacts").set(seeds as f64);
-    metrics.sent.report("sent");
-    metrics.received.report("received");
-    for (reason, count) in counters.rejections() {
-        counter!("chisme_rejected_datagrams_total", "reason" => reason.as_str()).absolute(count);
-    }
+    gauge!("chisme_cut_off").set(f64::from(u8::from(health.state == NodeState::CutOff)));
 }
 
-pub(crate) fn round_trip(rtt: Duration) {
-    histogram!("chisme_round_trip_seconds").record(rtt);
+pub(crate) fn seed_contacts(count: usize) {
+    gauge!("chisme_seed_contacts").set(count as f64);
 }
 
 /// Counts joins, leaves, and suspicions with their outcomes.

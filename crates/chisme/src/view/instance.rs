@@ -1,24 +1,28 @@
 //! One instance of a service.
 
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 
 use chisme_proto::Service;
 
 use super::member::Member;
 
-/// An instance of a service, running on one member.
+/// An instance of a service, running on one member. Cloning it copies two pointers.
 #[derive(Clone, Debug)]
 pub struct Instance {
     /// The member that hosts the instance, with its tags, zone and round-trip time.
-    pub member: Member,
+    pub member: Arc<Member>,
     /// The service as that member registered it.
-    pub service: Service,
+    pub service: Arc<Service>,
 }
 
 /// Two instances are equal if they look the same to a client. The member's other services and its
 /// round-trip time are ignored.
 impl PartialEq for Instance {
     fn eq(&self, other: &Self) -> bool {
+        if Arc::ptr_eq(&self.member, &other.member) {
+            return self.service == other.service;
+        }
         let a = &self.member;
         let b = &other.member;
         if a.name != b.name || a.session != b.session || a.is_local != b.is_local {
@@ -40,6 +44,11 @@ impl PartialEq for Instance {
 impl Eq for Instance {}
 
 impl Instance {
+    /// Creates an instance, for example for a test.
+    pub fn new(member: impl Into<Arc<Member>>, service: impl Into<Arc<Service>>) -> Self {
+        Self { member: member.into(), service: service.into() }
+    }
+
     /// Returns the service's IP addresses, IPv4 first: its own address, or else those at which its
     /// member is reachable. Empty if the address is a [host name](Self::host_name), or a loopback
     /// address of another host.

@@ -7,6 +7,7 @@ pub(crate) mod event;
 pub(crate) mod fanout;
 pub(crate) mod health;
 pub(crate) mod instance;
+mod instance_index;
 #[cfg(feature = "serde")]
 pub mod json;
 pub(crate) mod latest;

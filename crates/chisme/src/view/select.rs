@@ -103,11 +103,21 @@ impl<C: Candidate> Candidate for &C {
 /// 3. Candidates are left out if a nearer one is not in doubt. In a last view, any nearer one
 ///    counts.
 pub fn best<'a, C: Candidate>(candidates: &'a [C], preference: &Preference) -> Vec<&'a C> {
-    let mut group: Vec<&C> = candidates.iter().filter(|one| takes_requests(*one)).collect();
-    let in_doubt = group.iter().filter(|one| is_in_doubt(*one)).count();
-    let is_last_view = group.iter().any(|one| !one.member().state.is_up());
-    if in_doubt * 2 <= group.len() && !is_last_view {
+    let mut group = Vec::with_capacity(candidates.len());
+    let mut in_doubt = 0;
+    let mut is_last_view = false;
+    for one in candidates {
+        if takes_requests(one) {
+            group.push(one);
+            in_doubt += usize::from(is_in_doubt(one));
+            is_last_view |= !one.member().state.is_up();
+        }
+    }
+    if in_doubt > 0 && in_doubt * 2 <= group.len() && !is_last_view {
         group.retain(|one| !is_in_doubt(*one));
+    }
+    if preference.keys().is_empty() {
+        return group;
     }
     let trusted = group.iter().filter(|one| is_last_view || !is_in_doubt(*one));
     if let Some(nearest) = trusted.map(|one| preference.distance(one.member())).min() {
@@ -211,9 +221,9 @@ pub fn ranked_by_weight<C: Candidate>(candidates: &[C], key: impl AsRef<[u8]>) -
 }
 
 /// The score for a key. The name decides between equal scores.
-fn rank<C: Candidate>(candidate: &C, key: &[u8]) -> (u64, NodeName) {
+fn rank<'a, C: Candidate>(candidate: &'a C, key: &[u8]) -> (u64, &'a NodeName) {
     let name = &candidate.member().name;
-    (score(hash_seed(name, candidate.id()), key), name.clone())
+    (score(hash_seed(name, candidate.id()), key), name)
 }
 
 /// Internal: returns the part of an instance's scores that does not depend on the key.
@@ -260,13 +270,15 @@ const fn mix(hash: u64) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use chisme_proto::{MemberState, Reachability, Record, Service};
 
     use super::*;
 
     fn instance(n: usize, weight: u16) -> Instance {
         let member = Member::started(&format!("n{n}@host"), 1);
-        Instance { member, service: Service::new("billing", 80).weight(weight) }
+        Instance::new(member, Service::new("billing", 80).weight(weight))
     }
 
     fn name(instance: &Instance) -> &str {
@@ -289,11 +301,11 @@ mod tests {
     #[test]
     fn random_choice_avoids_suspected_members() {
         let mut all = [instance(0, 1), instance(1, 1)];
-        all[0].member.state = MemberState::Suspect;
+        Arc::make_mut(&mut all[0].member).state = MemberState::Suspect;
         for _ in 0..100 {
             assert_eq!(name(weighted(&all).expect("one")), "n1");
         }
-        all[1].service.weight = 0;
+        Arc::make_mut(&mut all[1].service).weight = 0;
         assert_eq!(weighted(&all), Some(&all[0]), "there is no other");
     }
 
@@ -351,12 +363,13 @@ mod tests {
         for (n, word) in words.iter().enumerate() {
             let (zone, state) = word.split_at(1);
             let mut one = instance(n, u16::from(state != "0"));
-            one.member.record = Record::default().with_tags([("zone", zone)].into()).into();
+            Arc::make_mut(&mut one.member).record =
+                Record::default().with_tags([("zone", zone)].into()).into();
             match state {
-                "s" => one.member.state = MemberState::Suspect,
-                "d" => one.member.state = MemberState::Down,
-                "u" => one.member.reachability = Reachability::Unreachable,
-                "?" => one.member.reachability = Reachability::Unverified,
+                "s" => Arc::make_mut(&mut one.member).state = MemberState::Suspect,
+                "d" => Arc::make_mut(&mut one.member).state = MemberState::Down,
+                "u" => Arc::make_mut(&mut one.member).reachability = Reachability::Unreachable,
+                "?" => Arc::make_mut(&mut one.member).reachability = Reachability::Unverified,
                 _ => {}
             }
             all.push(one);
@@ -406,9 +419,10 @@ mod tests {
         for (address, offered) in [("10.0.0.1", 1), ("0.0.0.0", 1), ("10.0.0.2", 2), ("db.test", 2)]
         {
             let mut all = [instance(0, 1), instance(1, 1)];
-            all[0].member.endpoints = chisme_proto::Endpoints::one(([10, 0, 0, 1], 4747).into());
-            all[0].member.reachability = Reachability::Unreachable;
-            all[0].service.address = address.to_owned();
+            Arc::make_mut(&mut all[0].member).endpoints =
+                chisme_proto::Endpoints::one(([10, 0, 0, 1], 4747).into());
+            Arc::make_mut(&mut all[0].member).reachability = Reachability::Unreachable;
+            Arc::make_mut(&mut all[0].service).address = address.to_owned();
             assert_eq!(best(&all, &Preference::default()).len(), offered, "{address}");
         }
     }
@@ -418,9 +432,9 @@ mod tests {
         for address in ["127.0.0.1", "127.1.2.3", "::1", "::ffff:127.0.0.1", "a.LocalHost."] {
             let mut all = [instance(0, 1), instance(1, 1)];
             for one in &mut all {
-                one.service.address = address.to_owned();
+                Arc::make_mut(&mut one.service).address = address.to_owned();
             }
-            all[1].member.is_on_this_host = true;
+            Arc::make_mut(&mut all[1].member).is_on_this_host = true;
             assert_eq!(best(&all, &Preference::default()), [&all[1]], "{address}");
             assert_eq!(all[0].authority(), None);
         }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use chisme_proto::{MemberState, NodeName};
 
 use super::instance::Instance;
+use super::instance_index::InstanceIndex;
 use super::member::Member;
 use super::select::{self, Preference};
 
@@ -15,6 +16,8 @@ use super::select::{self, Preference};
 pub struct Snapshot {
     members: Vec<Member>,
     departed: Vec<Member>,
+    /// The services of `members`.
+    index: InstanceIndex,
     /// This node. It is in one of the two lists, too.
     local: Member,
     /// The keys of the node's [`Preference`].
@@ -32,8 +35,13 @@ impl Snapshot {
             }
         }
         all.sort_by(|a, b| a.name.cmp(&b.name));
-        let (members, departed) = all.into_iter().partition(|member| member.state.is_up());
-        Self { members, departed, local, prefer: Arc::default() }
+        let (members, departed): (Vec<_>, _) =
+            all.into_iter().partition(|member| member.state.is_up());
+        let mut index = InstanceIndex::default();
+        for member in &members {
+            index.add(member);
+        }
+        Self { members, departed, index, local, prefer: Arc::default() }
     }
 
     /// Sets the preference for nearby instances, as [`Builder::prefer`](crate::Builder::prefer)
@@ -56,6 +64,13 @@ impl Snapshot {
             member.is_on_this_host = true;
             self.local = member.clone();
         }
+        if self.member(&member.name) == Some(&member) {
+            return;
+        }
+        self.unindex(&member.name);
+        if member.state.is_up() {
+            self.index.add(&member);
+        }
         let (list, other_list) = if member.state.is_up() {
             (&mut self.members, &mut self.departed)
         } else {
@@ -69,9 +84,12 @@ impl Snapshot {
     }
 
     /// Lists down members among the [`members`](Self::members), with these records. Used by the
-    /// agent's catalog.
+    /// agent's catalog. They must not be among the members yet.
     #[doc(hidden)]
     pub fn keep_listed(&mut self, down: Vec<Member>) {
+        for member in &down {
+            self.index.add(member);
+        }
         self.members.extend(down);
         self.members.sort_by(|a, b| a.name.cmp(&b.name));
         self.departed.retain(|member| find(&self.members, &member.name).is_err());
@@ -80,8 +98,15 @@ impl Snapshot {
     /// Removes a peer that the node has forgotten.
     pub(crate) fn remove(&mut self, name: &NodeName) {
         if *name != self.local.name {
+            self.unindex(name);
             remove(&mut self.members, name);
             remove(&mut self.departed, name);
+        }
+    }
+
+    fn unindex(&mut self, name: &NodeName) {
+        if let Ok(place) = find(&self.members, name) {
+            self.index.remove(&self.members[place]);
         }
     }
 
@@ -141,41 +166,55 @@ impl Snapshot {
     /// Returns the instances of a service that should get requests: the [best](select::best) group
     /// of the running instances. The local instance comes first, then the others by name.
     pub fn instances(&self, service: &str) -> Vec<Instance> {
-        let running = self.running_instances(service);
-        select::best(&running, &self.preference()).into_iter().cloned().collect()
+        local_first(select::best(self.all_instances(service), &self.preference()))
     }
 
     /// Returns every running instance of a service on members that are up, for sharding and for
     /// calls to all instances. The local instance comes first, then the others by name.
     pub fn running_instances(&self, service: &str) -> Vec<Instance> {
-        let mut instances = Vec::new();
-        for member in self.members_from_local() {
-            for offered in member.record.services.values() {
-                if offered.has_name(service) && offered.status.accepts_requests() {
-                    instances.push(Instance { member: member.clone(), service: offered.clone() });
-                }
-            }
-        }
-        instances
+        let all = self.all_instances(service).iter();
+        local_first(all.filter(|one| one.service.status.accepts_requests()).collect())
+    }
+
+    /// Returns the instances of a service in any status, sorted by member name and then by id.
+    ///
+    /// This borrows from the snapshot's index, so it is the cheapest lookup. Pass the result to
+    /// [`select::best`] or [`select::weighted`] to choose instances that work.
+    pub fn all_instances(&self, service: &str) -> &[Instance] {
+        self.index.get(service)
+    }
+
+    /// Returns the name of each service in lower case, with [all its
+    /// instances](Self::all_instances), sorted by name.
+    pub fn instances_by_service(&self) -> impl Iterator<Item = (&str, &[Instance])> {
+        self.index.iter()
+    }
+
+    /// Returns the running instance that has this [`select::instance_seed`].
+    pub(crate) fn running_instance(&self, service: &str, hash_seed: u64) -> Option<&Instance> {
+        self.index.find(service, hash_seed).filter(|one| one.service.status.accepts_requests())
     }
 
     /// Returns all services of members that are up, in any status. The instance on this node comes
     /// first, then the others by name.
     pub fn services(&self) -> BTreeMap<String, Vec<Instance>> {
         let mut services: BTreeMap<String, Vec<Instance>> = BTreeMap::new();
-        for member in self.members_from_local() {
-            for service in member.record.services.values() {
-                let instance = Instance { member: member.clone(), service: service.clone() };
-                services.entry(service.name.clone()).or_default().push(instance);
+        for (_, instances) in self.index.iter() {
+            for instance in local_first(instances.iter().collect()) {
+                services.entry(instance.service.name.clone()).or_default().push(instance);
             }
         }
         services
     }
+}
 
-    /// Returns the members that are up, starting with this node.
-    fn members_from_local(&self) -> impl Iterator<Item = &Member> {
-        self.member(&self.local.name).into_iter().chain(self.others())
+/// Clones instances that are sorted by member, and moves this node's instances to the front.
+fn local_first(mut instances: Vec<&Instance>) -> Vec<Instance> {
+    if let Some(start) = instances.iter().position(|one| one.member.is_local) {
+        let count = instances[start..].iter().take_while(|one| one.member.is_local).count();
+        instances[..start + count].rotate_right(count);
     }
+    instances.into_iter().cloned().collect()
 }
 
 /// Returns the place of a member in a list that is sorted by name, or the place where it belongs.
@@ -192,8 +231,66 @@ fn remove(members: &mut Vec<Member>, name: &NodeName) {
 #[cfg(test)]
 mod tests {
     use chisme_proto::{Record, Service};
+    use rand::rngs::Xoshiro256PlusPlus;
+    use rand::{RngExt, SeedableRng};
 
     use super::*;
+
+    /// Finds the instances of a service without the index.
+    fn scan(snapshot: &Snapshot, name: &str) -> Vec<Instance> {
+        let mut instances = Vec::new();
+        for member in snapshot.members() {
+            for service in member.record.services.values().filter(|one| one.has_name(name)) {
+                instances.push(Instance::new(member.clone(), service.clone()));
+            }
+        }
+        instances
+    }
+
+    fn random_member(rng: &mut impl RngExt) -> Member {
+        let mut member = Member::started(&format!("n{}@h", rng.random_range(0..5)), 1);
+        member.state = MemberState::ALL[rng.random_range(..MemberState::ALL.len())];
+        let mut record = Record::default();
+        for id in 0..rng.random_range(0..4) {
+            let name = ["web", "Web", "db"][rng.random_range(0..3)];
+            record = record.with_service(Service::new(name, rng.random()).id(&id.to_string()));
+        }
+        member.record = record.into();
+        member
+    }
+
+    #[test]
+    fn index_matches_the_members_after_each_random_change() {
+        let mut rng = Xoshiro256PlusPlus::seed_from_u64(1);
+        let mut snapshot = Snapshot::new(Member::started("n2@h", 1), []);
+        for _ in 0..2_000 {
+            let earlier = snapshot.clone();
+            let member = random_member(&mut rng);
+            if rng.random_ratio(1, 5) {
+                snapshot.remove(&member.name);
+            } else {
+                snapshot.set(member);
+            }
+            let mut listing = snapshot.clone();
+            listing.keep_listed(snapshot.departed().to_vec());
+            for view in [&earlier, &snapshot, &listing] {
+                assert_index_matches(view, "WEB");
+                assert_index_matches(view, "db");
+            }
+        }
+    }
+
+    fn assert_index_matches(snapshot: &Snapshot, name: &str) {
+        let mut expected = scan(snapshot, name);
+        assert_eq!(snapshot.all_instances(name), expected);
+        assert!(snapshot.instances_by_service().all(|(_, instances)| !instances.is_empty()));
+        for one in &expected {
+            let hash_seed = select::instance_seed(&one.member.name, &one.service);
+            assert_eq!(snapshot.running_instance(name, hash_seed), Some(one));
+        }
+        expected.sort_by_key(|one| !one.member.is_local);
+        assert_eq!(snapshot.running_instances(name), expected);
+    }
 
     #[test]
     fn oldest_is_the_same_for_all() {

@@ -159,7 +159,7 @@ async fn record_choices(cluster: Cluster, task: usize, lines: Arc<Mutex<Vec<Stri
     while let Some(instances) = watch.next().await {
         let chosen = select::weighted(&instances).map(|one| one.member.session);
         let order: Vec<_> =
-            cluster.instances("web").into_iter().map(|one| one.member.name).collect();
+            cluster.instances("web").into_iter().map(|one| one.member.name.clone()).collect();
         let line = format!("{:?} {} {task} {chosen:?} {order:?}", since.elapsed(), cluster.name());
         lines.lock().expect("no task panics").push(line);
     }

@@ -115,7 +115,7 @@ impl PublishedPort {
             // `location` has found the service there.
             service.address.clone_from(&published.address);
         }
-        Instance { member, service }
+        Instance::new(member, service)
     }
 }
 

@@ -119,7 +119,7 @@ fn own_services(agent: &AgentState) -> BTreeMap<String, ServiceRow> {
     let member = snapshot.local();
     let mut rows = BTreeMap::new();
     for service in agent.registry.state().record().services.values() {
-        let instance = Instance { member: member.clone(), service: service.clone() };
+        let instance = Instance::new(member.clone(), service.clone());
         rows.insert(service.id.clone(), ServiceRow::new(&instance));
     }
     rows

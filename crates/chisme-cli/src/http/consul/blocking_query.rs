@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use axum::response::{IntoResponse, Response};
-use chisme::Snapshot;
+use chisme::{Change, Event, Events, Snapshot};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::parameters::ConsulQuery;
@@ -63,6 +63,8 @@ pub(super) async fn wait_for_change(
             listing.check_known(name)?;
         }
         let snapshot = match service {
+            // The usual case needs no selection here.
+            _ if listing.is_complete => listing.snapshot,
             Some(name) if !query.select(&listing.snapshot, Some(name)).is_empty() => {
                 listing.with_service(name)?
             }
@@ -74,12 +76,33 @@ pub(super) async fn wait_for_change(
         }
         // A thousand waiting requests must not keep a thousand old views in memory.
         drop(snapshot);
-        match timeout_at(deadline, events.next()).await {
-            Ok(None | Some(chisme::Event::Stopped(_))) => deadline = Instant::now(),
+        match timeout_at(deadline, next_relevant(&mut events, service)).await {
+            Ok(None | Some(Event::Stopped(_))) => deadline = Instant::now(),
             Ok(Some(_)) => sleep(DEBOUNCE_INTERVAL).await,
             Err(_) => {}
         }
     }
+}
+
+/// Waits for an event that may change an answer about `service`, or about all services.
+async fn next_relevant(events: &mut Events, service: Option<&str>) -> Option<Event> {
+    loop {
+        let event = events.next().await?;
+        if service.is_none_or(|name| is_relevant(&event, name)) {
+            return Some(event);
+        }
+    }
+}
+
+fn is_relevant(event: &Event, service: &str) -> bool {
+    let Event::Updated(member, changes) = event else { return true };
+    // An update of this node may also change the checks that clients have registered here.
+    member.is_local || changes.iter().any(|change| may_affect(change, service))
+}
+
+fn may_affect(change: &Change, service: &str) -> bool {
+    let Change::Service { old, new, .. } = change else { return true };
+    old.iter().chain(new).any(|changed| changed.has_name(service))
 }
 
 /// Adds the headers that clients of Consul read.
@@ -90,4 +113,28 @@ pub(super) fn with_index(index: u64, answer: impl IntoResponse) -> Response {
         ("x-consul-lastcontact", "0".to_owned()),
     ];
     (headers, answer).into_response()
+}
+
+#[cfg(test)]
+mod tests {
+    use chisme::{Member, Record, Service};
+
+    use super::*;
+
+    #[test]
+    fn only_changes_of_other_services_let_a_query_sleep() {
+        let web = Record::default().with_service(Service::new("Web", 80).id("1"));
+        let renamed = Record::default().with_service(Service::new("db", 80).id("1"));
+        for (other, expected) in [
+            (Record::default(), true),
+            (renamed, true),
+            (web.clone().with_tags([("zone", "a")].into()), true),
+            (web.clone().with_service(Service::new("db", 5432)), false),
+        ] {
+            for changes in [other.changes_since(&web), web.changes_since(&other)] {
+                let event = Event::Updated(Member::started("b@h", 1), changes);
+                assert_eq!(is_relevant(&event, "web"), expected, "{event:?}");
+            }
+        }
+    }
 }

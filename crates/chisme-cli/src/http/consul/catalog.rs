@@ -18,7 +18,6 @@ use crate::http::handler_state::HandlerState;
 use crate::http::json_list::list;
 #[cfg(test)]
 use crate::http::openapi::responses::{BadQuery, Unavailable};
-use crate::http::service_entries::keys;
 
 type Answer = Result<Response, catalog::Unavailable>;
 
@@ -54,10 +53,11 @@ pub(crate) async fn service_instances(
         index_of(&query.select(snapshot, Some(&name)))
     });
     let (index, snapshot) = changed.await?;
-    let keys = keys(&query.select(&snapshot, Some(&name)));
+    let entries = query.select(&snapshot, Some(&name));
+    let instances: Vec<_> = entries.iter().map(|entry| entry.instance.clone()).collect();
     let cluster_name = shared.agent.cluster_name.clone();
-    let rows = list(&shared.agent.cluster, snapshot, keys, move |snapshot, key| {
-        Some(CatalogRow::new(&key.instance(snapshot)?, &cluster_name))
+    let rows = list(&shared.agent.cluster, snapshot, instances, move |_, instance| {
+        Some(CatalogRow::new(&instance, &cluster_name))
     });
     Ok(with_index(index, rows))
 }
@@ -109,16 +109,20 @@ fn node_with_services(snapshot: &Snapshot, name: &str, cluster: &str) -> Option<
         if member.is_out_of_reach(service) {
             continue;
         }
-        let instance = Instance { member: member.clone(), service: service.clone() };
+        let instance = Instance::new(member.clone(), service.clone());
         services.insert(&service.id, ServiceRow::new(&instance));
     }
     Some(json!({ "Node": NodeRow::new(member, cluster), "Services": services }))
 }
 
-fn tags_by_service(snapshot: &Snapshot, query: &ConsulQuery) -> BTreeMap<String, BTreeSet<String>> {
-    let mut services: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+fn tags_by_service<'a>(
+    snapshot: &'a Snapshot,
+    query: &ConsulQuery,
+) -> BTreeMap<&'a str, BTreeSet<String>> {
+    let mut services: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
     for entry in query.select(snapshot, None) {
-        services.entry(entry.service.name.clone()).or_default().extend(tags(entry.service));
+        let service = &entry.instance.service;
+        services.entry(&service.name).or_default().extend(tags(service));
     }
     services
 }

@@ -18,7 +18,7 @@ use crate::agent::catalog;
 use crate::dns::host_name;
 use crate::http::errors::problem;
 use crate::http::handler_state::HandlerState;
-use crate::http::json_list::{InstanceKey, list};
+use crate::http::json_list::list;
 #[cfg(test)]
 use crate::http::openapi::responses::{BadQuery, Unavailable};
 use crate::http::service_entries::Exclusion;
@@ -34,10 +34,9 @@ struct Selection {
 }
 
 /// The position of a check in a snapshot, or among the registered checks.
-#[derive(Clone, Copy)]
 enum CheckKey {
     Member(usize),
-    Instance(InstanceKey, Option<Exclusion>),
+    Instance(Instance, Option<Exclusion>),
     Registered(usize),
 }
 
@@ -61,11 +60,11 @@ pub(crate) async fn service(
     });
     let (index, snapshot) = changed.await?;
     let entries = query.select(&snapshot, Some(&name));
-    let keys = entries.iter().map(|entry| (entry.key, entry.exclusion)).collect();
+    let keys: Vec<_> =
+        entries.iter().map(|entry| (entry.instance.clone(), entry.exclusion)).collect();
     let registered = CheckRow::registered(&shared.agent);
     let cluster_name = shared.agent.cluster_name.clone();
-    let rows = list(&shared.agent.cluster, snapshot, keys, move |snapshot, (key, exclusion)| {
-        let instance = InstanceKey::instance(key, snapshot)?;
+    let rows = list(&shared.agent.cluster, snapshot, keys, move |_, (instance, exclusion)| {
         let checks = checks_of(&instance, exclusion, &registered);
         Some(HealthRow::new(&instance, checks, &cluster_name))
     });
@@ -126,9 +125,7 @@ async fn answer(shared: &HandlerState, query: ConsulQuery, selection: Selection)
     let rows = list(&shared.agent.cluster, snapshot, keys, move |snapshot, key| {
         let row = match key {
             CheckKey::Member(place) => CheckRow::of_member(&snapshot.members()[place]),
-            CheckKey::Instance(key, exclusion) => {
-                CheckRow::of_instance(&key.instance(snapshot)?, exclusion)
-            }
+            CheckKey::Instance(instance, exclusion) => CheckRow::of_instance(&instance, exclusion),
             CheckKey::Registered(place) => registered[place].clone(),
         };
         selection.includes(&row).then_some(row)
@@ -148,10 +145,15 @@ fn check_keys(
             keys.push(CheckKey::Member(place));
         }
     }
-    for entry in query.select(snapshot, service) {
-        if entry.exclusion.is_some() || !has_own_checks(entry.member, &entry.service.id, registered)
-        {
-            keys.push(CheckKey::Instance(entry.key, entry.exclusion));
+    let mut entries = query.select(snapshot, service);
+    if service.is_none() && query.near(snapshot).is_none() {
+        // Consul lists checks by node.
+        entries.sort_by_key(|entry| (&entry.instance.member.name, &entry.instance.service.id));
+    }
+    for entry in entries {
+        let Instance { member, service } = entry.instance;
+        if entry.exclusion.is_some() || !has_own_checks(member, &service.id, registered) {
+            keys.push(CheckKey::Instance(entry.instance.clone(), entry.exclusion));
         }
     }
     if query.includes_member(snapshot.local()) {

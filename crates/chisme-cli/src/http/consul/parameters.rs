@@ -7,14 +7,14 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use chisme::select::Preference;
-use chisme::{Member, Snapshot};
+use chisme::{Instance, Member, Snapshot};
 use chisme_terminal::parse_duration;
 
 use crate::api::service_tags::has_tag;
 use crate::dns::is_host_name_of;
 use crate::http::errors::problem;
 use crate::http::handler_state::HandlerState;
-use crate::http::service_entries::{Entry, entries, mark_exclusions, retain_best};
+use crate::http::service_entries::{self, Entry};
 
 /// How long a request waits for a change at most. Clients of Consul ask for minutes and accept an earlier answer, and the API
 /// gives each answer up after 25 s.
@@ -101,15 +101,18 @@ impl ConsulQuery {
 
     /// Returns what the client asks for: entries of one service, or of all.
     pub(super) fn select<'a>(&self, snapshot: &'a Snapshot, name: Option<&str>) -> Vec<Entry<'a>> {
-        let mut entries = entries(snapshot, name);
-        entries.retain(|entry| self.includes(entry));
-        mark_exclusions(&mut entries);
-        if self.only_passing {
-            entries.retain(Entry::is_passing);
-            retain_best(&mut entries, &snapshot.preference());
+        let preference = snapshot.preference();
+        let mut entries = Vec::new();
+        for mut instances in service_entries::by_service(snapshot, name) {
+            instances.retain(|instance| self.includes(instance));
+            if self.only_passing {
+                entries.extend(service_entries::passing(&instances, &preference));
+            } else {
+                entries.extend(service_entries::all(&instances));
+            }
         }
         if let Some(near) = self.near(snapshot) {
-            entries.sort_by_cached_key(|entry| near.distance(entry.member));
+            entries.sort_by_cached_key(|entry| near.distance(&entry.instance.member));
         }
         entries
     }
@@ -127,9 +130,9 @@ impl ConsulQuery {
         Some(Preference::near(origin, keys))
     }
 
-    fn includes(&self, entry: &Entry<'_>) -> bool {
-        self.includes_member(entry.member)
-            && self.tags.iter().all(|tag| has_tag(entry.service, tag))
+    fn includes(&self, instance: &Instance) -> bool {
+        self.includes_member(&instance.member)
+            && self.tags.iter().all(|tag| has_tag(&instance.service, tag))
     }
 
     pub(super) fn includes_member(&self, member: &Member) -> bool {

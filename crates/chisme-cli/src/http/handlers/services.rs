@@ -12,7 +12,7 @@ use crate::http::access::Access;
 use crate::http::errors::{changed, invalid, problem};
 use crate::http::handler_state::HandlerState;
 use crate::http::json_body::JsonBody;
-use crate::http::json_list::{InstanceKey, list};
+use crate::http::json_list::list;
 #[cfg(test)]
 use crate::http::openapi::responses::{
     Done, Forbidden, Held, Invalid, Malformed, NotFound, NotSaved, Unavailable,
@@ -30,11 +30,8 @@ pub(super) const MAX_OWNER_BYTES: usize = 256;
 ))]
 pub(crate) async fn services(State(shared): State<HandlerState>) -> Response {
     let snapshot = shared.agent.catalog.overview();
-    let mut keys = Vec::new();
-    for instances in snapshot.services().values() {
-        keys.extend(InstanceKey::find_all(&snapshot, instances));
-    }
-    list(&shared.agent.cluster, snapshot, keys, |snapshot, key| key.instance(snapshot))
+    let instances: Vec<_> = snapshot.services().into_values().flatten().collect();
+    list(&shared.agent.cluster, snapshot, instances, |_, instance| Some(instance))
 }
 
 /// List the instances of a service that should get requests.
@@ -59,8 +56,7 @@ pub(crate) async fn instances(
     // The same order as `Cluster::instances`, which would take another snapshot.
     instances.shuffle(&mut rand::rng());
     instances.sort_by_key(|one| !one.member.is_local);
-    let keys = InstanceKey::find_all(&snapshot, &instances);
-    list(&shared.agent.cluster, snapshot, keys, |snapshot, key| key.instance(snapshot))
+    list(&shared.agent.cluster, snapshot, instances, |_, instance| Some(instance))
 }
 
 /// Register a service on this node, or replace it.

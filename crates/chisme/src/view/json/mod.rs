@@ -288,7 +288,7 @@ impl From<crate::Instance> for Instance {
             node: instance.member.name.to_string(),
             addrs: instance.addrs().collect(),
             local: instance.member.is_local,
-            service: Service::from(&instance.service),
+            service: Service::from(&*instance.service),
             member: Member::without_record(&instance.member),
         }
     }
@@ -298,9 +298,9 @@ impl TryFrom<Instance> for crate::Instance {
     type Error = InvalidField;
 
     fn try_from(json: Instance) -> Result<Self, InvalidField> {
-        let service = json.service.try_into();
+        let service = crate::Service::try_from(json.service);
         let service = service.map_err(|error: RecordError| InvalidField(error.to_string()))?;
-        Ok(Self { member: json.member.try_into()?, service })
+        Ok(Self::new(crate::Member::try_from(json.member)?, service))
     }
 }
 
@@ -408,7 +408,7 @@ mod tests {
         assert_eq!(serde_json::from_str::<crate::Member>(&older).expect("valid"), member);
         // An instance has its member without tags and services.
         member.record = Arc::default();
-        let instance = crate::Instance { member, service: billing };
+        let instance = crate::Instance::new(member, billing);
         let json = serde_json::to_string(&instance).expect("it can be written");
         assert_eq!(serde_json::from_str::<crate::Instance>(&json).expect("valid"), instance);
     }

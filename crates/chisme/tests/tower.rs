@@ -1,0 +1,35 @@
+//! The feature `tower`, on real nodes.
+
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::time::Duration;
+
+use chisme::{Cluster, Cookie, Instance, Service};
+use futures_core::Stream;
+use tower::discover::Change;
+
+/// The deadline of every wait. It only ends a test that hangs.
+const SOON: Duration = Duration::from_secs(120);
+
+async fn started(name: &str, cookie: &Cookie) -> Cluster {
+    let addr = "127.0.0.1:0".parse().expect("an address");
+    let builder = Cluster::builder(name).cookie(cookie.clone()).bind(addr);
+    builder.start().await.expect("it starts")
+}
+
+#[tokio::test]
+async fn instances_become_endpoints() {
+    let cookie = Cookie::random();
+    let (a, b) = (started("a@h", &cookie).await, started("b@h", &cookie).await);
+    b.connect(&a.local_addrs()[0].to_string()).await.expect("it answers");
+    let mut endpoints = a.discover("billing", Instance::addr);
+    let mut next = async || {
+        let next = poll_fn(|cx| Pin::new(&mut endpoints).poll_next(cx));
+        tokio::time::timeout(SOON, next).await.expect("in time").expect("it runs")
+    };
+    let billing = b.register(Service::new("billing", 80)).await.expect("it is free");
+    let Ok(Change::Insert((name, _id), addr)) = next().await else { panic!("nothing was removed") };
+    assert_eq!((name.as_str(), addr.map(|addr| addr.port())), ("b@h", Some(80)));
+    billing.drain().await.expect("it is registered");
+    assert!(matches!(next().await, Ok(Change::Remove((name, _id))) if name.as_str() == "b@h"));
+}
